@@ -32,10 +32,8 @@ pub struct Members {
     pub brokers: Vec<Broker>,
 }
 
-/// A registered broker.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Broker {
-    /// Its id.
     pub id: i32,
     /// Its advertised address.
     pub host: String,
@@ -56,16 +54,13 @@ pub struct Quorum {
     pub epoch: i32,
     /// First offset that is not committed.
     pub high_watermark: i64,
-    /// The voters.
     pub voters: Vec<QuorumMember>,
     /// The observers, which do not vote.
     pub observers: Vec<QuorumMember>,
 }
 
-/// A member of the quorum.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct QuorumMember {
-    /// Its id.
     pub id: i32,
     /// Next offset of its log; -1 if unknown.
     pub log_end: i64,
@@ -83,13 +78,6 @@ impl Quorum {
     /// time.
     pub fn response_time_ms(&self) -> Option<i64> {
         self.leading().map(|it| it.last_fetch_ms).filter(|at| *at >= 0)
-    }
-
-    /// The name of [`Self::response_time_ms`] in release 0.5.0.
-    #[doc(hidden)]
-    #[deprecated = "use `response_time_ms`"]
-    pub fn told_at_ms(&self) -> Option<i64> {
-        self.response_time_ms()
     }
 
     /// The voters that have not contacted the leader for a while. Empty if that is unknown: there is no leader, or it
@@ -286,10 +274,6 @@ impl UnhealthyPartitions {
         }
     }
 }
-
-/// The name of [`UnhealthyPartitions`] in release 0.5.0.
-#[doc(hidden)]
-pub use self::UnhealthyPartitions as Ailing;
 
 #[cfg(test)]
 mod tests {

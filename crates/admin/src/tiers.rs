@@ -108,18 +108,17 @@ pub async fn restore(client: &Client, request: TierRequest) -> Outcome<Restored>
     send(client, request).await
 }
 
-/// The same for any request.
+/// As [`restore`], for any request.
 pub async fn send<T: DeserializeOwned>(client: &Client, request: TierRequest) -> Outcome<T> {
-    let answer = ask(client, None, &ReportQuery::Tier(request)).await?;
-    answer.ok_or_else(|| Failure::new("this broker has no tiered storage of Milena's"))
+    ask(client, None, &ReportQuery::Tier(request)).await
 }
 
-/// Asks a broker, or else the coordinator. `None` if its release does not know the request.
+/// Asks a broker, or else the coordinator.
 pub async fn ask_about_loss<T: DeserializeOwned>(
     client: &Client,
     broker: Option<i32>,
     request: &TierLossRequest,
-) -> Outcome<Option<T>> {
+) -> Outcome<T> {
     ask(client, broker, request).await
 }
 
@@ -127,7 +126,7 @@ async fn ask<T: DeserializeOwned>(
     client: &Client,
     broker: Option<i32>,
     query: &impl Serialize,
-) -> Outcome<Option<T>> {
+) -> Outcome<T> {
     let query = serde_json::to_vec(query).expect("a query has no maps");
     let request = DescribeClusterRequest { report_query: query.into(), ..Default::default() };
     let target = broker.map_or(Target::Group("milena-restore"), Target::Broker);
@@ -136,6 +135,7 @@ async fn ask<T: DeserializeOwned>(
     })?;
     match answer.error_message.filter(|_| answer.error_code != 0) {
         Some(why) => Err(Failure::new(why.to_string())),
-        None => Ok(serde_json::from_slice(&answer.report).ok()),
+        None => serde_json::from_slice(&answer.report)
+            .map_err(|_| Failure::new("this broker has no tiered storage of Milena's")),
     }
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use jiff::{SignedDuration, Timestamp, Zoned, civil};
+use jiff::{SignedDuration, Timestamp, ZonedDateTime, civil};
 
 use crate::failure::{Failure, Outcome};
 
@@ -38,7 +38,7 @@ pub fn parse_instant(text: &str, now_ms: i64) -> Outcome<i64> {
     }
     let civil = text.parse::<civil::DateTime>().ok();
     civil
-        .and_then(|at| at.to_zoned(jiff::tz::TimeZone::UTC).ok())
+        .and_then(|at| at.to_zoned_datetime(jiff::tz::TimeZone::UTC).ok())
         .map(|at| at.timestamp().as_millisecond())
         .ok_or_else(|| {
             Failure::new(format!("'{text}' is not a point in time"))
@@ -47,7 +47,7 @@ pub fn parse_instant(text: &str, now_ms: i64) -> Outcome<i64> {
 }
 
 /// As [`parse_instant`], and also `today` and `yesterday`, which begin at local midnight, and a span without its sign.
-pub fn parse_past(text: &str, now: &Zoned) -> Outcome<i64> {
+pub fn parse_past(text: &str, now: &ZonedDateTime) -> Outcome<i64> {
     let now_ms = now.timestamp().as_millisecond();
     let midnight = match (text, parse_span(text)) {
         ("today", _) => now.start_of_day(),

@@ -14,7 +14,6 @@ const TOPIC_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// What some brokers have reported.
 #[derive(Debug, Default)]
-#[non_exhaustive]
 pub struct Usage {
     /// By broker.
     pub reports: BTreeMap<i32, UsageReport>,
@@ -24,29 +23,22 @@ pub struct Usage {
 
 /// One user on all brokers.
 #[derive(Debug, Default, Serialize)]
-#[non_exhaustive]
 pub struct UserRow {
     /// Its name, or the address of clients without a login.
     pub user: String,
-    /// Open connections.
     pub connections: u64,
     /// Bytes of requests.
     pub bytes_in_per_second: f64,
     /// Bytes of the records that it reads.
     pub bytes_out_per_second: f64,
-    /// All requests.
     pub requests_per_second: f64,
-    /// Metadata requests.
     pub metadata_requests_per_second: f64,
     /// Error codes in responses.
     pub errors_per_second: f64,
     /// The last error on the broker that has sent most, if there were any lately.
     pub last_error: Option<String>,
-    /// New producer ids.
     pub producer_ids: Creations,
-    /// New groups.
     pub groups: Creations,
-    /// New topics.
     pub topics: Creations,
 }
 
@@ -109,7 +101,6 @@ fn add(sum: &mut Creations, part: &Creations) {
 
 /// The users of a topic on all brokers.
 #[derive(Debug, Default, Serialize)]
-#[non_exhaustive]
 pub struct TopicUsage {
     /// From when on all brokers that have answered know their users; `None` if none has answered.
     pub since_ms: Option<i64>,

@@ -39,9 +39,7 @@ pub struct Plan {
 pub struct Move {
     /// What happens.
     pub step: MoveStep,
-    /// Name of the topic.
     pub topic: Arc<str>,
-    /// Id of the topic.
     pub topic_id: Uuid,
     /// Number of the partition.
     pub index: i32,
@@ -59,9 +57,7 @@ pub struct Move {
 
 /// Why the balancer does not act on a cause.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[allow(missing_docs, reason = "each variant's text says what it means")]
 pub enum Wait {
-    Level,
     Down { broker: BrokerId, left_ms: i64 },
     Full { broker: BrokerId, left_ms: i64 },
     DiskFills { broker: BrokerId, left_ms: i64 },
@@ -77,7 +73,6 @@ pub enum Wait {
 
 /// Why a replica cannot leave a broker.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-#[allow(missing_docs, reason = "each variant's text says what it means")]
 pub enum Obstacle {
     NoLeader,
     NoBroker,
@@ -122,7 +117,6 @@ impl fmt::Display for Wait {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let seconds = |ms: &i64| ms.unsigned_abs().div_ceil(1000);
         match self {
-            Self::Level => f.write_str("the cluster's level is too low; see: milena cluster upgrade status"),
             Self::Down { broker, left_ms } => {
                 write!(f, "broker {broker} is down; it counts as dead in {} s", seconds(left_ms))
             }

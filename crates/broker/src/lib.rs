@@ -9,7 +9,6 @@ mod node;
 
 pub use log_targets::with_all_broker_crates;
 pub use milena_cluster::MembersError;
-pub use milena_storage_format as formatting;
 pub use milena_http::{HttpPages, HttpPeer};
 pub use milena_listeners::peer::credentials::NodeProof;
 pub use milena_listeners::peer::credentials_error::CredentialsError;
@@ -25,6 +24,7 @@ pub use milena_server_common::events::log_lines::{
 };
 pub use milena_server_common::log_levels::LogLevels;
 pub use milena_server_common::task::cores;
+pub use milena_storage_format as formatting;
 pub use node::formation::{FormingError, Refusal as FormingRefusal};
 pub use node::restart::restart_with;
 pub use node::server::Server;

@@ -5,9 +5,10 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use milena_levels::{Level, RELEASE};
+use milena_metadata::decide::floor::{self, BelowFloor};
 use milena_metadata::decide::upgrade::{Member, ReleaseReport};
 use milena_metadata::{BrokerId, Image};
-use milena_peer::message::HelloRequest;
+use milena_peer::message::{HelloRequest, HelloResponse};
 use milena_quorum::NodeId;
 use milena_server_common::clock;
 
@@ -54,9 +55,18 @@ pub async fn ask_one(members: &Members, node: NodeId) -> Member {
     };
     let answer = peers.security().hello(&address, HelloRequest::default(), TIMEOUT).await.ok();
     let report = answer.filter(|answer| answer.node == node.0).map(|answer| ReleaseReport {
-        release: answer.release,
-        newest: Level::of_feature(i16::try_from(answer.newest_level).unwrap_or(i16::MAX)),
+        newest: newest_level(&answer),
         up_for: Duration::from_millis(answer.up_ms),
+        release: answer.release,
     });
     Member { id, said: report }
+}
+
+/// Refuses to serve beside the node that has given this answer, if its release does not know the floor.
+pub fn check(answer: &HelloResponse) -> Result<(), BelowFloor> {
+    floor::check_release(BrokerId(answer.node as i32), newest_level(answer))
+}
+
+fn newest_level(answer: &HelloResponse) -> Level {
+    Level::of_feature(i16::try_from(answer.newest_level).unwrap_or(i16::MAX))
 }

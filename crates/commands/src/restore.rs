@@ -50,7 +50,7 @@ pub struct BackupArgs {
 impl BackupArgs {
     /// The options of a restore from that backup.
     pub fn options(self) -> Outcome<RestoreOptions> {
-        let at_ms = self.at.map(|it| time::parse_past(&it, &jiff::Zoned::now())).transpose()?;
+        let at_ms = self.at.map(|it| time::parse_past(&it, &jiff::ZonedDateTime::now())).transpose()?;
         Ok(RestoreOptions {
             from: self.from,
             at_ms,

@@ -27,17 +27,14 @@ struct Plan {
 }
 
 pub(crate) async fn run(client: &Client, accepts_loss: bool) -> Outcome {
-    let effects: Option<Vec<String>> =
-        tiers::ask_about_loss(client, None, &TierLossRequest::TakeOverEffects).await?;
+    let effects: Vec<String> = tiers::ask_about_loss(client, None, &TierLossRequest::TakeOverEffects).await?;
     let mut copies = Vec::new();
-    // A cluster of an earlier release only takes over.
-    for broker in cluster::members(client).await?.brokers.iter().filter(|it| !it.fenced && effects.is_some())
-    {
+    for broker in cluster::members(client).await?.brokers.iter().filter(|it| !it.fenced) {
         let answer =
             tiers::ask_about_loss::<Vec<_>>(client, Some(broker.id), &TierLossRequest::TierCopies).await;
-        copies.extend(answer.map_err(|it| it.at(&format!("broker {}", broker.id)))?.unwrap_or_default());
+        copies.extend(answer.map_err(|it| it.at(&format!("broker {}", broker.id)))?);
     }
-    let (mut plan, effects) = (Plan::of(copies), effects.unwrap_or_default());
+    let mut plan = Plan::of(copies);
     let must_ask = !(accepts_loss || (effects.is_empty() && plan.losses.is_empty()));
     if must_ask {
         effects.iter().for_each(|it| complain!("{}", printable(it)));
@@ -50,7 +47,7 @@ pub(crate) async fn run(client: &Client, accepts_loss: bool) -> Outcome {
         }
         if !plan.losses.is_empty() {
             complain!(
-                "a standby keeps these records, and stops copying their topics until `milena mirror resync`; upgrade a standby of release 0.10.0 or earlier first, because it drops them"
+                "a standby keeps these records, and stops copying their topics until `milena mirror resync`"
             );
         }
         consent::ask()?;
@@ -66,11 +63,7 @@ pub(crate) async fn run(client: &Client, accepts_loss: bool) -> Outcome {
         }
     }
     for some in plan.kept.chunks(AT_ONCE) {
-        let done = tiers::ask_about_loss::<()>(client, None, &TierLossRequest::KeepTierCopies(some.to_vec()))
-            .await?;
-        done.ok_or_else(|| {
-            Failure::new("the coordinator runs an earlier release").hint("finish the upgrade")
-        })?;
+        tiers::ask_about_loss::<()>(client, None, &TierLossRequest::KeepTierCopies(some.to_vec())).await?;
     }
     plan.losses.iter().try_for_each(|it| say(format_args!("dropped: {}", printable(it))))?;
     let done: String =
@@ -151,10 +144,14 @@ mod tests {
     use super::*;
 
     fn copy(broker: Option<i32>, lost_end: i64) -> TierCopy {
-        let mut copy = TierCopy::default();
-        (copy.name, copy.leader, copy.replicas) = ("t-0".to_owned(), Some(1), vec![1, 2]);
-        (copy.broker, copy.lost) = (broker, 0..lost_end);
-        copy
+        TierCopy {
+            name: "t-0".to_owned(),
+            leader: Some(1),
+            replicas: vec![1, 2],
+            broker,
+            lost: 0..lost_end,
+            ..TierCopy::default()
+        }
     }
 
     #[test]

@@ -20,7 +20,6 @@ macro_rules! budgets {
     ($($(#[$doc:meta])+ $budget:ident $name:literal,)+) => {
         /// One of the settings.
         #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-        #[non_exhaustive]
         pub enum Budget {
             $($(#[$doc])+ $budget,)+
         }
@@ -97,9 +96,7 @@ impl Budget {
 
 /// Something that a budget does not allow.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Excess {
-    /// The budget.
     pub budget: Budget,
     /// The user, prefix or topic.
     pub subject: String,

@@ -23,8 +23,8 @@ mod worker;
 
 pub use admin_groups::AdminGroups;
 pub use http::{HttpRequest, HttpResponse, PathPrefix, PublicUrl, ROOT};
-pub use milena_http_client::{Document, InvalidAddress};
 pub use milena_http::logins::new_token;
+pub use milena_http_client::{Document, InvalidAddress};
 pub use options::{
     Admission, ClientEndpoint, ConsoleOptions, GroupFacts, GroupReply, GroupSource, MemberFacts,
 };

@@ -3,7 +3,6 @@
 use std::cell::RefCell;
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
-use std::time::Instant;
 
 use futures_util::future::join_all;
 use maud::Markup;
@@ -13,7 +12,6 @@ use milena_admin::offsets::{self, at};
 use milena_admin::topics::{self, TopicDescription};
 use milena_admin::{TopicPartition, log_dirs};
 use milena_client::{Client, Target};
-use milena_reports::TrafficReport;
 use milena_registry_client::RegistryClient;
 use milena_security::Operation;
 use milena_wire::describe_cluster::DescribeClusterRequest;
@@ -44,8 +42,6 @@ pub(crate) struct Site {
     pub readers: Semaphore,
     /// Results of actions for the page that follows, by session and a token in its address.
     pub results: Remembered<Markup>,
-    /// The last traffic counters of each broker, by session.
-    pub traffic: Remembered<(Instant, HashMap<i32, TrafficReport>)>,
 }
 
 impl Site {
@@ -59,7 +55,6 @@ impl Site {
             sign_on: None,
             readers: Semaphore::new(READERS),
             results: Remembered(RefCell::default()),
-            traffic: Remembered(RefCell::default()),
         }
     }
 }
@@ -106,7 +101,7 @@ impl Visit<'_> {
         }
     }
 
-    /// The same for actions.
+    /// As [`Self::check_trusted`], for actions.
     pub fn check_may_act(&self) -> PageResult {
         match self.site.options.is_read_only {
             true => {

@@ -25,18 +25,6 @@ pub async fn maintain(members: Members, shutdown: CancellationToken) {
     VotersTask { group, cluster, later: vec![share, schemas], committed, peers }.run(shutdown).await
 }
 
-/// The form of release 0.10.0. It knows neither the racks of controllers nor the groups `share` and `schemas`.
-#[doc(hidden)]
-#[deprecated = "use `maintain`"]
-pub async fn maintain_voters(
-    group: GroupHandle,
-    cluster: GroupHandle,
-    committed: Committed,
-    shutdown: CancellationToken,
-) {
-    VotersTask { group, cluster, later: Vec::new(), committed, peers: None }.run(shutdown).await
-}
-
 struct VotersTask {
     group: GroupHandle,
     cluster: GroupHandle,
@@ -79,16 +67,21 @@ impl VotersTask {
             let matched = status.replicas.get(id).and_then(|it| it.matched_index);
             raft_status::answers_leader(&status, *id) && matched.map(|it| it + BEHIND) >= status.last_index
         };
-        let mut known = Membership::default();
-        known.voters = ids(&status.voters);
-        known.learners = ids(&status.learners);
-        known.ready =
-            status.replicas.keys().copied().filter(is_ready).chain(status.leader).map(broker).collect();
-        known.controllers = ids(&self.cluster.status().voters);
-        known.controller_racks = racks.iter().filter_map(|(id, rack)| Some((*id, rack.clone()?))).collect();
-        known.is_followed =
-            self.later.iter().all(|it| !it.is_formed() || it.status().voters == status.voters);
-        known
+        Membership {
+            voters: ids(&status.voters),
+            learners: ids(&status.learners),
+            ready: status
+                .replicas
+                .keys()
+                .copied()
+                .filter(is_ready)
+                .chain(status.leader)
+                .map(broker)
+                .collect(),
+            controllers: ids(&self.cluster.status().voters),
+            controller_racks: racks.iter().filter_map(|(id, rack)| Some((*id, rack.clone()?))).collect(),
+            is_followed: self.later.iter().all(|it| !it.is_formed() || it.status().voters == status.voters),
+        }
     }
 
     async fn take(&self, step: Step) {

@@ -3,7 +3,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use milena_levels::Ability;
 use milena_metadata::decide::tiers;
 use milena_metadata::{BrokerId, Image};
 use milena_peer::liveness::PeerHealth;
@@ -15,8 +14,7 @@ use milena_peer::liveness::PeerHealth;
 pub(crate) fn needed(image: &Image, health: &BTreeMap<BrokerId, PeerHealth>) -> BTreeSet<BrokerId> {
     let is_full = |id: &BrokerId| health.get(id).is_some_and(|it| it.saying.disk_full);
     let (mut needed, mut replaceable) = (BTreeSet::new(), BTreeSet::new());
-    // Leaders of earlier releases would take it back, and it would be fenced again and again.
-    if !health.keys().any(is_full) || !image.level().allows(Ability::Transfers) {
+    if !health.keys().any(is_full) {
         return needed;
     }
     for topic in image.topics() {

@@ -1,4 +1,4 @@
-//! The cluster's level: sets the first one, raises it automatically, and refuses nodes that do not know it.
+//! The cluster's level: sets the first one, raises it to the floor and later automatically, and refuses nodes that do not know it.
 //!
 //! `milena_metadata::decide::upgrade` decides when the level can rise.
 
@@ -12,7 +12,7 @@ use milena_cluster::{ChangeError, Committed, Controller, Members};
 use milena_config::BrokerConfig;
 use milena_levels::{FEATURE, Level};
 use milena_metadata::decide::features::{self, FeatureUpdate, UpgradeType};
-use milena_metadata::decide::{founding, registry, upgrade};
+use milena_metadata::decide::{floor, founding, registry, upgrade};
 use milena_metadata::{BrokerId, Image, Refusal};
 use milena_peer::Identity;
 use milena_quorum::GroupStatus;
@@ -37,26 +37,48 @@ pub async fn format(
         answered => answered,
     };
     let founders = join_all(founders.map(|node| ask_twice(*node))).await;
-    // The first release knows no levels. A silent founder must run this release when it comes.
+    // A silent founder must run this release when it comes.
     let known = founders.iter().filter_map(|it| Some(it.said.as_ref()?.newest));
-    let level = Some(known.fold(Level::NEWEST, Level::min)).filter(|known| *known > Level::FIRST);
+    let level = known.fold(Level::NEWEST, Level::min).max(Level::FLOOR);
     let me = broker(members.groups[0].node_id());
     let format = |image: &Image| {
         let mut decision = features::format(image, cluster_id, level);
         if !decision.records.is_empty() {
             decision.records.extend(registry::open_ports(&decision.preview(image)).records);
-            let silent = founders.iter().filter(|it| it.said.is_none() && level >= Some(Level::FOUNDINGS));
+            let silent = founders.iter().filter(|it| it.said.is_none());
             decision.records.extend(silent.map(|it| founding::set_awaited(it.id, true)));
         }
         decision.records.extend(image.awaits(me).then(|| founding::set_awaited(me, false)));
         Ok(decision)
     };
     controller.change(format).await?;
-    // Before the last founder is ready: clients take the refusal of a group protocol as final.
-    if upgrade::awaits_founder(&controller.image()) && config.upgrade_finalize() == "auto" {
-        raise(members, controller, Duration::ZERO).await;
-        controller.change(|image| Ok(registry::open_ports(image))).await?;
+    // This node may have joined an old cluster, or an earlier release may have formatted this one first.
+    reach_floor(members, controller, config).await
+}
+
+/// Raises the cluster to [`Level::FLOOR`] if it is below. The node must have caught up with the metadata.
+pub async fn reach_floor(
+    members: &Members,
+    controller: &Controller,
+    config: &BrokerConfig,
+) -> Result<(), ChangeError<Refusal>> {
+    let before = controller.image();
+    if before.level() >= Level::FLOOR || before.cluster_id().is_none() {
+        return Ok(());
     }
+    let (asked, is_manual) = (ask(members, &before).await, config.upgrade_finalize() != "auto");
+    let raise = |image: &Image| floor::raise(image, &asked, is_manual).map_err(Refusal::BelowFloor);
+    for acl in controller.change(raise).await?.answer {
+        warn!(
+            principal = acl.principal.as_str(),
+            host = %acl.host,
+            permission = ?acl.permission,
+            operation = ?acl.operation,
+            resource = ?acl.resource,
+            "ACL removed: its range of addresses matched no client; add it again with `kafka-acls --add` to put it in force"
+        );
+    }
+    info!(from = %before.level(), to = %Level::FLOOR, event = "quorum", "level raised to the floor");
     Ok(())
 }
 
@@ -91,7 +113,6 @@ pub async fn raise_when_due(
         }
         tokio::time::sleep(CHECK_INTERVAL).await;
         let after = Duration::from_millis(settings.broker().upgrade_finalize_after_ms().max(0) as u64);
-        let after = upgrade::finalize_delay(&committed.image(), after);
         let leads = members.groups[0].leader().borrow().is_self;
         if !leads || settings.broker().upgrade_finalize() != "auto" || own().up_for < after {
             continue;

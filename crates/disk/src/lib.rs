@@ -3,7 +3,6 @@
 //! Partition logs and the Raft log write through different traits, to the same device. Both tell a [`Health`] when
 //! they begin and end an operation; a [`watch`] on a thread that never touches the disk concludes from that whether
 //! the device has stopped answering. What a broker does about it is not known here.
-#![warn(missing_docs)]
 
 mod anchor;
 mod ballast;

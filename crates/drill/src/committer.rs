@@ -6,8 +6,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_history_check::{Commit, Event, FetchedCommit, Outcome};
 use milena_client::{Client, Error, Target, offset_fetch_code};
+use milena_history_check::{Commit, Event, FetchedCommit, Outcome};
 use milena_wire::offset_commit::{
     OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic, OffsetCommitResponse,
 };

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use milena_history_check::{self as check, Event, History, Micros, Outcome, Settled};
 use milena_client::{Partition, Topic};
+use milena_history_check::{self as check, Event, History, Micros, Outcome, Settled};
 use serde::Serialize;
 
 use crate::record;
@@ -34,7 +34,6 @@ pub struct PartitionOutage {
 /// Latency in microseconds of records that were sent before, during and after the outage.
 #[derive(Debug, Serialize)]
 pub struct Latency {
-    /// Before.
     pub before: Option<Spread>,
     /// From the fault until the last partition acknowledged writes again.
     pub during: Option<Spread>,

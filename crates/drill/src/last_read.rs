@@ -5,8 +5,8 @@ use std::time::{Duration, Instant};
 
 use milena_admin::failure::{Failure, Outcome};
 use milena_admin::{TopicPartition, offsets};
-use milena_history_check::{Driven, EndOffset, Event, Isolation};
 use milena_client::{Client, Consumer, OffsetSpec};
+use milena_history_check::{Driven, EndOffset, Event, Isolation};
 
 use crate::recorder::Recorder;
 use crate::shape::LoadShape;
@@ -14,7 +14,7 @@ use crate::{reader, record};
 
 /// Its number among the consumers of the history, if it reads everything.
 const LAST_READER: u32 = 99;
-/// The same, if it reads what is committed.
+/// As [`LAST_READER`], if it reads what is committed.
 const LAST_COMMITTED_READER: u32 = 98;
 
 /// Reads every partition from its start to its end; once more with `read_committed`, if there were transactions.

@@ -4,8 +4,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_history_check::Isolation;
 use milena_client::{ClientOptions, Error, Producer, ProducerOptions};
+use milena_history_check::Isolation;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 
@@ -22,7 +22,6 @@ use crate::writer::{MAX_WAITING, settle, write};
 /// Numbers of the group's members.
 const MEMBERS: [u32; 2] = [11, 12];
 
-/// A load that runs.
 pub struct Load {
     writers: JoinSet<()>,
     readers: JoinSet<()>,

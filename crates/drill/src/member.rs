@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use milena_history_check::{Assigned, Commit, Event, Isolation, Poll};
 use milena_client::{Client, Consumer, ConsumerOptions, GroupOptions, OffsetReset};
+use milena_history_check::{Assigned, Commit, Event, Isolation, Poll};
 use tokio::time::sleep;
 
 use crate::committer::outcome;

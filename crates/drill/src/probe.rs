@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use milena_history_check::{Event, Micros, Outcome, Send};
 use milena_client::{Client, ClientOptions, Error, Target};
+use milena_history_check::{Event, Micros, Outcome, Send};
 use milena_records::{BatchBuilder, Compression};
 use milena_wire::incremental_alter_configs::{
     AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,
@@ -100,7 +100,7 @@ impl Probe {
     /// Retries until the broker has acknowledged a record of every partition, and reports the time of each.
     pub async fn first_acks(mut self, found: mpsc::Sender<(i32, Micros)>) {
         let began = Instant::now();
-        for number in 1.. {
+        for number in 1..u64::MAX {
             let acked = self.attempt(number).await;
             self.partitions.retain(|it| !acked.iter().any(|(partition, _)| partition == it));
             for ack in acked {
@@ -120,7 +120,7 @@ impl Probe {
     pub async fn write_to_zombie(self) {
         let this = Arc::new(self);
         let mut under_way = JoinSet::new();
-        for number in 1.. {
+        for number in 1..u64::MAX {
             let probe = this.clone();
             // Answers are awaited concurrently, because a paused broker sends them all at once.
             under_way.spawn(async move { probe.attempt(number).await });

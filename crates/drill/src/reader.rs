@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_history_check::{Event, Isolation, Poll};
 use milena_client::{Client, Consumer, ConsumerOptions, Error, OffsetReset, OffsetSpec};
+use milena_history_check::{Event, Isolation, Poll};
 use tokio::time::sleep;
 
 use crate::record::{name, value_of};

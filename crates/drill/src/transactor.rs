@@ -5,8 +5,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_history_check::{Event, Outcome, Send, Settled, Transaction};
 use milena_client::{Client, Error, Target};
+use milena_history_check::{Event, Outcome, Send, Settled, Transaction};
 use milena_records::{BatchBuilder, Compression, ProducerEpoch, ProducerId};
 use milena_wire::ErrorCode;
 use milena_wire::end_txn::{EndTxnRequest, EndTxnResponse};

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_history_check::{Event, Micros, Outcome, Send};
 use milena_client::{Delivery, Error, Producer, ProducerRecord};
+use milena_history_check::{Event, Micros, Outcome, Send};
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep};
 
@@ -39,7 +39,7 @@ pub async fn write(
     let phase = shape.every.mul_f64(f64::from(partition) / f64::from(shape.partitions));
     let mut ticks = interval_at(Instant::now() + phase, shape.every);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
-    for number in 1.. {
+    for number in 1..u64::MAX {
         ticks.tick().await;
         let value = value(PRODUCER, partition, number);
         let text = payload(value, shape.record_size);

@@ -4,8 +4,8 @@
 use std::cell::{Cell, OnceCell};
 use std::cmp::Ordering;
 
-use milena_schema_formats::RecordPart::{self, Key, Value};
 use milena_records::{Record, RecordHeader};
+use milena_schema_formats::RecordPart::{self, Key, Value};
 
 use crate::condition::{Condition, FIELDS, Operand, Path, Segment, Selector};
 use crate::json::PlainName;

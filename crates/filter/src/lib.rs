@@ -15,8 +15,8 @@ mod tests;
 
 use std::fmt;
 
-use milena_schema_formats::{RecordPart, SchemaId};
 use milena_records::Record;
+use milena_schema_formats::{RecordPart, SchemaId};
 
 use condition::{Condition, Operand, Path};
 pub use headers::header_number;
@@ -33,7 +33,6 @@ pub struct Filter {
 
 /// A key or value as the caller shows it.
 #[derive(Debug, Clone)]
-#[non_exhaustive]
 pub enum Shown {
     /// It has no schema. Its bytes count as JSON, as text or as binary.
     Bytes,

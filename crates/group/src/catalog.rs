@@ -4,8 +4,6 @@ use std::fmt;
 use std::ops::Deref;
 use std::sync::Arc;
 
-use milena_levels::Ability;
-
 use crate::GroupType;
 use crate::settings::{GroupTimings, StreamsSettings};
 use crate::topic::TopicId;
@@ -18,7 +16,6 @@ pub trait Catalog: Send + Sync {
     fn topics(&self) -> Box<dyn Iterator<Item = CatalogTopic<'_>> + '_>;
     /// A topic by name.
     fn topic(&self, name: &str) -> Option<CatalogTopic<'_>>;
-    /// The name of a topic.
     fn topic_name(&self, id: TopicId) -> Option<&str>;
     /// The id that clients know a topic by. It changes when the topic is restored under another name.
     fn public_id(&self, id: TopicId) -> TopicId {
@@ -40,20 +37,12 @@ pub trait Catalog: Send + Sync {
     fn timings(&self, group: &str, group_type: GroupType) -> GroupTimings;
     /// The further settings of a streams group.
     fn streams_settings(&self, group: &str) -> StreamsSettings;
-    /// Whether the cluster's level allows this.
-    fn allows(&self, _ability: Ability) -> bool {
-        true
-    }
 }
 
-/// A topic of a [`Catalog`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct CatalogTopic<'a> {
-    /// Its name.
     pub name: &'a str,
-    /// Its id.
     pub id: TopicId,
-    /// Number of partitions.
     pub partitions: i32,
 }
 

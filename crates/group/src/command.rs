@@ -1,8 +1,7 @@
 //! A change to the groups, as it travels through Raft.
 
-use milena_levels::{Ability, NotWhole, whole};
+use milena_levels::{NotWhole, whole};
 
-use crate::groups::kinds::rules_of;
 use crate::stored;
 use crate::stored::command::Kind;
 
@@ -28,32 +27,6 @@ impl Command {
             self.0,
             Kind::DeleteTopics(_) | Kind::ReleaseCopies(_) | Kind::LowerOffsets(_) | Kind::ReplaceTopic(_)
         )
-    }
-
-    /// What the cluster's level must allow before this is proposed; `None` if every release reads it.
-    pub fn ability(&self) -> Option<Ability> {
-        match &self.0 {
-            Kind::ChangeConsumerGroup(it) => Some(rules_of(&it.header.unwrap_or_default()).ability()),
-            Kind::ChangeShareOffsets(it) if !it.topics.is_empty() => Some(Ability::ShareLocks),
-            Kind::ChangeShareOffsets(_) | Kind::FormShareQuorum(_) => Some(Ability::ShareGroups),
-            Kind::ConvertToClassic(_) => Some(Ability::ConsumerGroups),
-            Kind::CopyOffsets(_) | Kind::ReleaseCopies(_) => Some(Ability::Mirrors),
-            Kind::CopyOffsetsToEmpty(_) => Some(Ability::Transfers),
-            Kind::KeepOffsets(_) => Some(Ability::Undo),
-            // These follow a note in the metadata, which needs the level that extends the ability.
-            Kind::LowerOffsets(_) => Some(Ability::SelfRepair),
-            Kind::ReplaceTopic(_) => Some(Ability::Undo),
-            Kind::FormGeneration(_)
-            | Kind::StoreAssignment(_)
-            | Kind::ReplaceMember(_)
-            | Kind::EmptyGroup(_)
-            | Kind::DeleteGroup(_)
-            | Kind::CommitBatch(_)
-            | Kind::DeleteOffsets(_)
-            | Kind::ExpireOffsets(_)
-            | Kind::DeleteTopics(_)
-            | Kind::TxnCommitOffsets(_) => None,
-        }
     }
 
     /// Names the first voters of the Raft group `share`. Only the first such command counts.

@@ -24,7 +24,6 @@
 //! - Every membership command names the revision it builds on; on another revision it changes nothing.
 //! - At most one membership proposal of a group is in flight; other changes wait for its outcome.
 //! - Each request is answered at most once. It is answered within its time-outs unless its connection has closed.
-#![warn(missing_docs)]
 
 mod assign;
 mod catalog;

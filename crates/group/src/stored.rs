@@ -1,4 +1,4 @@
 //! The stored messages, generated from `proto/group.proto`.
-#![allow(missing_docs, clippy::all)]
+#![allow(clippy::all)]
 
 include!("generated/milena.group.v1.rs");

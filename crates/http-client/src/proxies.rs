@@ -89,7 +89,7 @@ impl Proxies {
             proxy: given.name.clone(),
             reason: "its address must have the form http://HOST:PORT".to_owned(),
         };
-        let matcher = Matcher::builder().all(&given.address).build();
+        let matcher = Matcher::builder().all(&given.address).build_strict().map_err(|_| unusable())?;
         let found = matcher.intercept(&Uri::from_static("http://any/")).ok_or_else(unusable)?;
         let url = Url::parse(&found.uri().to_string()).filter(|it| !it.origin.is_encrypted);
         let (origin, authorization) = (url.ok_or_else(unusable)?.origin, found.basic_auth().cloned());
@@ -122,7 +122,7 @@ fn is_excepted(server: &Origin, exceptions: &str) -> bool {
     let entries = exceptions.split([',', ' ']).map(|it| it.strip_suffix(&port).unwrap_or(it));
     let entries: Vec<_> =
         entries.map(|it| it.strip_prefix("*.").unwrap_or(it).trim_matches(['[', ']'])).collect();
-    let matcher = Matcher::builder().all("proxy").no(entries.join(",")).build();
+    let matcher = Matcher::builder().all("proxy").no(entries.join(",")).build_lossy();
     entries.contains(&"*")
         || format!("http://{server}/").parse().is_ok_and(|it| matcher.intercept(&it).is_none())
 }

@@ -5,7 +5,6 @@ use std::path::{Path, PathBuf};
 
 /// Why an import does not go on.
 #[derive(Debug, thiserror::Error)]
-#[allow(missing_docs, reason = "each variant's text says what it means")]
 pub enum Error {
     #[error("cannot {action} {}: {source}", path.display())]
     Io { action: &'static str, path: PathBuf, source: io::Error },

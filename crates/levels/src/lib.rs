@@ -4,8 +4,7 @@
 //! and a constant of [`Level`]. A cluster writes at one level, which rises only when every member knows the next one.
 //! Code that writes something new compares the cluster's level with that constant first.
 //!
-//! The first ten levels have an [`Ability`] for each thing that they unlock. Programs may match that enum without a
-//! wildcard, so it does not grow: a later row names the abilities that it extends.
+//! A node serves only from [`Level::FLOOR`] on. Below it, only the readers of old data know of levels.
 //!
 //! [`whole`] is the reading side: it refuses a protobuf message with unknown fields.
 
@@ -25,232 +24,45 @@ pub const RELEASE: &str = env!("CARGO_PKG_VERSION");
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Level(pub i16);
 
-/// Something that only releases from some level on can read.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Ability {
-    /// `meta.properties` says at which level a data directory was written, so that an earlier release refuses it.
-    MarkedDirectories,
-    /// Users and access control lists are part of the cluster's metadata.
-    Security,
-    /// Client quotas are part of the cluster's metadata.
-    Quotas,
-    /// The balancer runs: its settings, its calls between nodes, and its fields in the record of a partition.
-    Balancing,
-    /// Delegation tokens are part of the cluster's metadata.
-    DelegationTokens,
-    /// Groups of the consumer protocol (KIP-848): their commands and records, and the feature `group.version`.
-    ConsumerGroups,
-    /// Share groups (KIP-932): their commands, records, settings and calls between nodes, the Raft group `share`, and the
-    /// feature `share.version`.
-    ShareGroups,
-    /// Mirrors of other clusters: their records, the commands that copy offsets, and their calls between nodes.
-    Mirrors,
-    /// The import of an Apache Kafka's directories: its records, commands and calls between nodes.
-    Import,
-    /// Tiered storage and backups: their settings, records and objects, and the refusal that sends a follower there.
-    TieredStorage,
-    /// The schema registry: its Raft group, and the settings by which topics check their records.
-    Schemas,
-    /// Streams groups (KIP-1071): their commands, records and settings, and the feature `streams.version`.
-    StreamsGroups,
-    /// Order by key and delays in share groups: their settings, and the delayed records in the Raft group `share`.
-    ShareQueues,
-    /// Address ranges as hosts of ACLs, and the other records and settings of Apache Kafka 4.4.
-    Kafka44,
-    /// Checksums of checkpoints, the summaries of logs, repairs between replicas, and the election of the longest log.
-    SelfRepair,
-    /// A topic keeps its default minimum of in-sync replicas when its settings are replaced.
-    DefaultMinIsr,
-    /// The writer of a store, the objects that a restored cluster owns, and the newer records of backups and mirrors.
-    Transfers,
-    /// The stored locks of ordered share groups, and the call that passes acknowledgements to a new leader.
-    ShareLocks,
-    /// Deleted topics that keep their logs, offsets from before a reset, and the setting `milena.protected`.
-    Undo,
-}
-
 /// What a level is made of.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Row {
-    /// The level.
     pub level: Level,
     /// First release that knows it.
     pub release: &'static str,
-    /// What it unlocks, each with the words for an operator.
-    pub unlocks: &'static [(Ability, &'static str)],
+    /// What it unlocks, in words for an operator. Empty up to the floor, where no cluster waits.
+    pub unlocks: &'static [&'static str],
 }
 
 /// Every level that this release knows, in ascending order.
 pub static LEVELS: &[Row] = &[
-    // Commit 5d85127 has no levels. A node that does not tell its level is of that release.
-    Row { level: Level::FIRST, release: "0.1.0", unlocks: &[] },
-    Row {
-        level: Level(2),
-        release: "0.2.0",
-        unlocks: &[(
-            Ability::MarkedDirectories,
-            "data directories that say which level they were written at, so that an earlier release refuses them with \
-                 one clear line",
-        )],
-    },
-    Row {
-        level: Level(3),
-        release: "0.3.0",
-        unlocks: &[
-            (Ability::Security, "users and access control lists, which an earlier release would not enforce"),
-            (Ability::Quotas, "client quotas, which an earlier release would not enforce"),
-            (Ability::Balancing, "the balancer, whose moves an earlier release would not throttle"),
-            (Ability::DelegationTokens, "delegation tokens, which an earlier release would refuse"),
-        ],
-    },
-    Row {
-        level: Level(4),
-        release: "0.4.0",
-        unlocks: &[(
-            Ability::ConsumerGroups,
-            "groups of the consumer protocol, which an earlier release could not read",
-        )],
-    },
-    Row {
-        level: Level(5),
-        release: "0.5.0",
-        unlocks: &[(Ability::ShareGroups, "share groups, which an earlier release could not read")],
-    },
-    Row {
-        level: Level(6),
-        release: "0.6.0",
-        unlocks: &[
-            (
-                Ability::Mirrors,
-                "mirrors of other clusters, whose topics an earlier release would open to producers",
-            ),
-            (Ability::Import, "groups and transactions taken over from an Apache Kafka"),
-        ],
-    },
-    Row {
-        level: Level(7),
-        release: "0.7.0",
-        unlocks: &[(
-            Ability::TieredStorage,
-            "tiered storage and backups, whose records an earlier release could not read",
-        )],
-    },
-    Row {
-        level: Level(8),
-        release: "0.8.0",
-        unlocks: &[(
-            Ability::Schemas,
-            "the schema registry, and the validation of records, which an earlier leader would not enforce",
-        )],
-    },
-    Row {
-        level: Level(9),
-        release: "0.9.0",
-        unlocks: &[
-            (Ability::StreamsGroups, "streams groups, which an earlier release could not read"),
-            (
-                Ability::ShareQueues,
-                "order by key and delays in share groups, which an earlier leader would ignore",
-            ),
-            (
-                Ability::Kafka44,
-                "address ranges in ACLs and the settings of Apache Kafka 4.4, which an earlier release would not enforce",
-            ),
-        ],
-    },
-    Row {
-        level: Level(10),
-        release: "0.10.0",
-        unlocks: &[
-            (
-                Ability::SelfRepair,
-                "repairs between replicas, and checksums of the files around logs, which an earlier release would not update",
-            ),
-            (
-                Ability::DefaultMinIsr,
-                "a default of min.insync.replicas for each topic, which an earlier release would ignore",
-            ),
-            (
-                Ability::Transfers,
-                "one writer for a store, fuller backups and the way back from a standby, which an earlier release could not read",
-            ),
-            (
-                Ability::ShareLocks,
-                "locks of ordered share groups that outlast a leader, which an earlier release could not read",
-            ),
-            (
-                Ability::Undo,
-                "protected topics, and the undo of deletions and resets, which an earlier release would carry out for good",
-            ),
-        ],
-    },
-    Row {
-        level: Level::TEAMS,
-        release: "0.11.0",
-        unlocks: &[
-            (Ability::Quotas, "budgets, which an earlier release would not enforce"),
-            (Ability::Security, "ACLs for the groups of a token, which an earlier release would not enforce"),
-        ],
-    },
-    Row {
-        level: Level::FOUNDINGS,
-        release: "0.12.0",
-        unlocks: &[(
-            Ability::MarkedDirectories,
-            "an identity of the cluster's history, which an earlier release would not check",
-        )],
-    },
-    Row {
-        level: Level::JOURNALS,
-        release: "0.12.0",
-        unlocks: &[
-            (Ability::SelfRepair, "a journal for flushed topics, which an earlier release would not replay"),
-            (
-                Ability::SelfRepair,
-                "lower offsets for groups after a log has lost its end, which an earlier release could not read",
-            ),
-        ],
-    },
-    Row {
-        level: Level::RESTORES,
-        release: "0.12.0",
-        unlocks: &[
-            (
-                Ability::Undo,
-                "restores beside running consumers, whose commits an earlier release would not check",
-            ),
-            (
-                Ability::Security,
-                "a group's DENY for its subgroups and for new delegation tokens of a provider's users, which an \
-                 earlier release would let in",
-            ),
-        ],
-    },
+    Row { level: Level(1), release: "0.1.0", unlocks: &[] },
+    Row { level: Level(2), release: "0.2.0", unlocks: &[] },
+    Row { level: Level(3), release: "0.3.0", unlocks: &[] },
+    Row { level: Level(4), release: "0.4.0", unlocks: &[] },
+    Row { level: Level(5), release: "0.5.0", unlocks: &[] },
+    Row { level: Level(6), release: "0.6.0", unlocks: &[] },
+    Row { level: Level(7), release: "0.7.0", unlocks: &[] },
+    Row { level: Level(8), release: "0.8.0", unlocks: &[] },
+    Row { level: Level(9), release: "0.9.0", unlocks: &[] },
+    Row { level: Level(10), release: "0.10.0", unlocks: &[] },
+    Row { level: Level(11), release: "0.11.0", unlocks: &[] },
+    Row { level: Level(12), release: "0.12.0", unlocks: &[] },
+    Row { level: Level(13), release: "0.12.0", unlocks: &[] },
+    Row { level: Level(14), release: "0.12.0", unlocks: &[] },
 ];
 
 impl Level {
     /// The level of the first release.
     pub const FIRST: Level = Level(1);
-    /// Budgets of users and prefixes, and ACLs for the groups of a token.
-    pub const TEAMS: Level = Level(11);
-    /// An identity of the cluster's history, and the topic setting `internal.segment.bytes`.
-    pub const FOUNDINGS: Level = Level(12);
-    /// A journal in each data directory, and offsets of groups that are lowered when a log has lost its end.
-    pub const JOURNALS: Level = Level(13);
-    /// Groups keep the offsets of a replaced topic out of the restored one.
-    /// A DENY for a group also covers its subgroups, and every delegation token whose owner may be a member.
-    pub const RESTORES: Level = Level(14);
+    /// The lowest level at which a node serves: the newest one of the previous release.
+    pub const FLOOR: Level = Level(14);
     /// The newest level that this release knows.
-    pub const NEWEST: Level = Level::RESTORES;
+    pub const NEWEST: Level = Level(14);
 
     /// The level that a finalized [`FEATURE`] stands for; 0 where there is none.
     pub fn of_feature(finalized: i16) -> Level {
         Level(finalized).max(Level::FIRST)
-    }
-
-    /// Whether a cluster at this level may write what needs `ability`.
-    pub fn allows(self, ability: Ability) -> bool {
-        self >= ability.level()
     }
 
     /// Whether this release can read what is written at this level.
@@ -261,14 +73,6 @@ impl Level {
     /// Its row; `None` for a level that this release does not know.
     pub fn row(self) -> Option<&'static Row> {
         LEVELS.iter().find(|row| row.level == self)
-    }
-}
-
-impl Ability {
-    /// The first level that unlocks it.
-    pub fn level(self) -> Level {
-        let unlocks = |row: &&Row| row.unlocks.iter().any(|(ability, _)| *ability == self);
-        LEVELS.iter().find(unlocks).map_or(Level(i16::MAX), |row| row.level)
     }
 }
 
@@ -316,14 +120,6 @@ mod tests {
         let levels: Vec<i16> = LEVELS.iter().map(|row| row.level.0).collect();
         assert_eq!(levels, (1..=Level::NEWEST.0).collect::<Vec<_>>());
         assert_eq!(LEVELS[0].level, Level::FIRST);
-    }
-
-    #[test]
-    fn ability_is_allowed_from_its_level_on() {
-        for (finalized, allowed) in [(0, false), (1, false), (2, true), (3, true)] {
-            let level = Level::of_feature(finalized);
-            assert_eq!(level.allows(Ability::MarkedDirectories), allowed, "{finalized}");
-        }
     }
 
     #[test]

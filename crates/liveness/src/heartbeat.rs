@@ -25,8 +25,8 @@ pub struct Heartbeat {
     pub deaths: Vec<(NodeId, Duration, DeathReport)>,
     /// The state of other brokers, if the sender is the controller.
     pub relay: Option<Relay>,
-    /// How much of the controller's table the sender has; `None` from releases up to 0.5.0, which relay nothing.
-    pub relay_position: Option<RelayPosition>,
+    /// How much of the controller's table the sender has.
+    pub relay_position: RelayPosition,
 }
 
 /// Confirms a heartbeat to its sender.
@@ -43,7 +43,6 @@ pub struct Echo {
 /// The controller's promise not to fence the receiver for silence.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Grant {
-    /// The controller's term.
     pub term: u64,
     /// How long the promise holds from now on.
     pub remaining: Duration,
@@ -79,11 +78,9 @@ pub enum Wants {
 /// End of a node's log of a Raft group.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct LogEnd {
-    /// The group.
     pub group: GroupId,
     /// Term of the last entry.
     pub term: u64,
-    /// Its index.
     pub index: u64,
 }
 

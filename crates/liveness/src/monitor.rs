@@ -65,7 +65,6 @@ pub struct PeerStateChange {
     pub node: NodeId,
     /// The verdict before.
     pub was: PeerState,
-    /// The peer's state now.
     pub now: Observed,
 }
 
@@ -82,7 +81,7 @@ pub struct Monitor {
     /// When the controller's own stream last worked in both directions.
     controller_heard: Duration,
     /// The inputs of `paces` besides the members.
-    planned_for: (Contact, bool),
+    planned_for: Contact,
     paces: Paces,
     detector: Detector,
     /// Also of members without a stream from this node: they may have one to it, and need an echo.
@@ -118,7 +117,7 @@ struct Heard {
     echoed: Option<Duration>,
     ends: Vec<LogEnd>,
     deaths: BTreeMap<NodeId, DeathReport>,
-    relay_position: Option<RelayPosition>,
+    relay_position: RelayPosition,
 }
 
 impl Monitor {
@@ -132,7 +131,7 @@ impl Monitor {
             is_confirmed: false,
             members: Members::default(),
             controller_heard: now,
-            planned_for: (Contact::Regular, true),
+            planned_for: Contact::Regular,
             paces: Paces::new(),
             detector: Detector::new(expect, now),
             heard: BTreeMap::new(),
@@ -250,10 +249,9 @@ impl Monitor {
         });
         // A controller without a quorum may be cut off, and then its verdicts are wrong.
         let relays = |ago| self.members.nodes.len() > WITNESSES && ago < self.expect.longest_session;
-        let relay = leading.filter(|(_, ago)| relays(*ago)).and_then(|(term, _)| {
-            let position = heard.map_or(Some(RelayPosition::default()), |heard| heard.relay_position)?;
-            Some(self.table.after(term, position))
-        });
+        let relay = leading
+            .filter(|(_, ago)| relays(*ago))
+            .map(|(term, _)| self.table.after(term, heard.map(|it| it.relay_position).unwrap_or_default()));
         let deaths = self.deaths.iter();
         let mut deaths: Vec<_> =
             deaths.map(|(node, (at, it))| (*node, now.saturating_sub(*at), it.clone())).collect();
@@ -273,7 +271,7 @@ impl Monitor {
             ends,
             deaths,
             relay,
-            relay_position: Some(self.relayed.position()),
+            relay_position: self.relayed.position(),
         }
     }
 
@@ -381,7 +379,7 @@ impl Monitor {
 
     /// Draws the conclusions from the calls since the last one. `ends` returns the ends of this node's Raft logs.
     pub fn settle(&mut self, now: Duration, ends: impl Fn() -> Vec<LogEnd>) -> Changes {
-        if self.planned_for != self.plan_inputs(now) {
+        if self.planned_for != self.contact(now) {
             self.plan(now);
         }
         let mut is_changed = false;
@@ -453,18 +451,16 @@ impl Monitor {
         self.members.controller == Some(self.me) && self.members.nodes.len() > WITNESSES
     }
 
-    fn plan_inputs(&self, now: Duration) -> (Contact, bool) {
-        let mut voters = self.members.voters.iter().filter_map(|node| self.heard.get(node));
-        let all_relay = voters.all(|heard| heard.relay_position.is_some());
+    fn contact(&self, now: Duration) -> Contact {
         match self.members.voters.contains(&self.me) {
-            true => (Contact::Regular, all_relay),
-            false => (Contact::after(now.saturating_sub(self.controller_heard), &self.expect), all_relay),
+            true => Contact::Regular,
+            false => Contact::after(now.saturating_sub(self.controller_heard), &self.expect),
         }
     }
 
     fn plan(&mut self, now: Duration) {
-        self.planned_for = self.plan_inputs(now);
-        let mut paces = self.members.paces(self.me, self.planned_for.0, self.planned_for.1);
+        self.planned_for = self.contact(now);
+        let mut paces = self.members.paces(self.me, self.planned_for);
         self.checked.retain(|node| self.members.nodes.contains(node));
         self.checked.iter().for_each(|node| _ = paces.entry(*node).or_insert(Pace::Slow));
         if paces != self.paces {

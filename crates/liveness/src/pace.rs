@@ -103,12 +103,11 @@ impl Members {
         Self { voters: nodes.clone(), nodes, ..Self::default() }
     }
 
-    /// The streams of `me`. If a voter is of a release that does not relay, only a stream of its own tells a node about
-    /// a peer.
-    pub(crate) fn paces(&self, me: NodeId, contact: Contact, all_voters_relay: bool) -> Paces {
+    /// The streams of `me`.
+    pub(crate) fn paces(&self, me: NodeId, contact: Contact) -> Paces {
         let fillers = self.nodes.difference(&self.voters).take(WITNESSES.saturating_sub(self.voters.len()));
         let witnesses: BTreeSet<NodeId> = self.voters.iter().chain(fillers).copied().collect();
-        let all_close = self.nodes.len() <= WITNESSES || !all_voters_relay;
+        let all_close = self.nodes.len() <= WITNESSES;
         let pace = |peer: NodeId| {
             let both_in = |voters: &BTreeSet<NodeId>| voters.contains(&me) && voters.contains(&peer);
             let is_missed = match contact {
@@ -134,8 +133,8 @@ mod tests {
     use super::*;
 
     /// One letter for each node from 1 on; a dot where there is no stream.
-    fn streams(members: &Members, me: u64, contact: Contact, all_voters_relay: bool) -> String {
-        let paces = members.paces(NodeId(me), contact, all_voters_relay);
+    fn streams(members: &Members, me: u64, contact: Contact) -> String {
+        let paces = members.paces(NodeId(me), contact);
         let letter = |node| match paces.get(node) {
             Some(Pace::Close) => 'C',
             Some(Pace::Steady) => 'S',
@@ -177,12 +176,7 @@ mod tests {
             (&one_voter, 4, Regular, "sss...."),
             (&members(3, &[1], &[1]), 3, Regular, "CC."),
         ] {
-            assert_eq!(streams(members, me, contact, true), want, "{me} {contact:?} {members:?}");
+            assert_eq!(streams(members, me, contact), want, "{me} {contact:?} {members:?}");
         }
-    }
-
-    #[test]
-    fn every_peer_is_watched_closely_while_a_voter_does_not_relay() {
-        assert_eq!(streams(&members(7, &[1, 2, 3], &[1, 2, 3]), 5, Regular, false), "CCCC.CC");
     }
 }

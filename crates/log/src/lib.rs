@@ -10,8 +10,6 @@
 //! What is left to others: which batches may be appended (`milena-records`, `milena-partition`), when to
 //! flush (`milena-replica`), and when to apply retention or write checkpoints (`milena-replica-manager`).
 
-#![warn(missing_docs)]
-
 mod aborted;
 pub mod apache;
 mod append;

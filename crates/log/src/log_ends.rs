@@ -120,13 +120,6 @@ impl Storage {
         Ok(())
     }
 
-    /// The base offset of the last segment of a log that cannot be opened, if its end is noted.
-    #[deprecated = "recovery no longer needs it"]
-    pub fn last_base_before_noted_end(&self, log: &Path) -> Option<Offset> {
-        self.with_ends(log, |ends| Ok(ends.get(log))).ok()??;
-        Some(self.bases_up_to(log, Offset(i64::MAX)).ok()?.pop().unwrap_or_default())
-    }
-
     fn with_ends<T: Default>(
         &self,
         log: &Path,

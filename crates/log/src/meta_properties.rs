@@ -3,7 +3,7 @@
 use std::fmt;
 use std::path::Path;
 
-use milena_levels::{Ability, Level};
+use milena_levels::Level;
 
 use crate::checkpoint::{self, damaged};
 use crate::error::Error;
@@ -22,9 +22,7 @@ const RELEASE: &str = "milena.release";
 /// Identity of a data directory: `meta.properties`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MetaProperties {
-    /// `cluster.id`.
     pub cluster_id: String,
-    /// `node.id`.
     pub node_id: i32,
     /// `directory.id`: 22 characters, as Kafka writes ids. Empty in directories of older releases.
     pub directory_id: String,
@@ -73,7 +71,7 @@ impl MetaProperties {
 impl fmt::Display for MetaProperties {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let MetaProperties { cluster_id, node_id, directory_id, level } = self;
-        let mark = level.row().filter(|_| level.allows(Ability::MarkedDirectories));
+        let mark = level.row().filter(|_| *level > Level::FIRST);
         match mark {
             None => writeln!(f, "version=1")?,
             // The first release knows nothing of levels. It starts with version 1 only, and prints any other version

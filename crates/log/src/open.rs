@@ -10,7 +10,6 @@ use milena_records::{LeaderEpoch, Offset};
 
 use crate::checkpoint;
 use crate::cleaner;
-use crate::config::LogConfig;
 use milena_partition::EpochCache;
 
 use crate::epochs;
@@ -21,9 +20,8 @@ use crate::log::{EPOCHS, Log, PARTITION_METADATA};
 use crate::log_dir::{Checkpoint, LastShutdown};
 use crate::log_ends::name_hash;
 use crate::names::{self, DELETED, INDEX, LOG, SNAPSHOT, TEMPORARY, TIME_INDEX, TXN_INDEX, TopicId};
-use crate::recovery::{Owner, Policy, Recovery, Standing, Start};
+use crate::recovery::{Recovery, Start};
 use crate::removal::Aside;
-use crate::replay::ReplayEvent;
 use crate::segment::Place;
 use crate::storage::Storage;
 use crate::summary::{OUTDATED_SUMMARY, SUMMARY, SegmentSummary, Summary};
@@ -117,44 +115,6 @@ pub struct TornTail {
     pub damage: Damage,
     /// The log end offset now.
     pub log_end: Offset,
-}
-
-impl Log {
-    /// [`Log::recover`] for a log without other replicas.
-    #[deprecated = "use `Log::recover`"]
-    #[allow(deprecated)]
-    pub fn open(
-        storage: &Arc<Storage>,
-        dir: &Path,
-        config: Arc<LogConfig>,
-        options: &OpenOptions,
-        replay: &mut dyn FnMut(ReplayEvent<'_>),
-    ) -> Result<(Self, OpenReport), Error> {
-        Self::open_with_id(storage, (dir, None), config, options, replay)
-    }
-
-    /// The same for an owner that may have read the directory's topic id.
-    #[deprecated = "use `Log::recover`"]
-    pub fn open_with_id(
-        storage: &Arc<Storage>,
-        (dir, topic_id): (&Path, Option<TopicId>),
-        config: Arc<LogConfig>,
-        options: &OpenOptions,
-        replay: &mut dyn FnMut(ReplayEvent<'_>),
-    ) -> Result<(Self, OpenReport), Error> {
-        let policy = match options.damage {
-            DamagePolicy::Refuse => Policy::Refuse,
-            DamagePolicy::CutUnflushed => Policy::Refetch,
-            DamagePolicy::CutThere => Policy::Cut,
-        };
-        Self::recover(
-            storage,
-            (dir, topic_id),
-            &config,
-            (options, Owner::of(Standing::OnlyCopy, policy)),
-            replay,
-        )
-    }
 }
 
 impl<'a> Recovery<'a> {

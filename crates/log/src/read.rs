@@ -118,7 +118,7 @@ impl Log {
         self.plan_from(self.log_start, from, max_bytes, upper, at_least_one)
     }
 
-    /// The same up to the log end, and also for deleted records that a segment still holds.
+    /// As [`Self::plan_read`], up to the log end, and also for deleted records that a segment still holds.
     pub fn plan_stored(&self, from: Offset, max_bytes: usize) -> Result<ReadPlan, ReadError> {
         self.plan_from(self.segments[0].base_offset, from, max_bytes, self.log_end, true)
     }
@@ -186,24 +186,18 @@ impl ReadPlan {
         self.beyond
     }
 
-    /// Whether [`ReadPlan::run`] will not wait for the disk.
-    #[deprecated = "it reads the batches: use `run_cached`"]
-    pub fn is_cached(&self) -> bool {
-        !matches!(unless_cold(self.run_on(&self.reading(Wait::Never))), Ok(None))
-    }
-
     /// Reads. Empty if the segment holds nothing from the offset on; `next_offset` then says up to where the
     /// segment was found empty.
     pub fn run(self) -> Result<Slice, Error> {
         self.run_on(&self.reading(Wait::ForDisk))
     }
 
-    /// The same, or `None` if it would wait for the disk.
+    /// As [`Self::run`], or `None` if it would wait for the disk.
     pub fn run_cached(self) -> Result<Option<Slice>, Error> {
         unless_cold(self.run_on(&self.reading(Wait::Never)))
     }
 
-    /// The same for batches that were not in the page cache. They stay there for a while: see
+    /// As [`Self::run`], for batches that were not in the page cache. They stay there for a while: see
     /// [`Storage::limit_cold_reads`].
     pub fn run_cold(self) -> Result<Slice, Error> {
         let file = self.reading(Wait::ForDisk);

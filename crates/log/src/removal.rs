@@ -26,7 +26,6 @@ const CHUNK: u64 = 1 << 20;
 
 /// Why records leave a log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Reason {
     /// The topic's limits no longer keep them, here or on the leader.
     Retention,

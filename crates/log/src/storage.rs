@@ -25,9 +25,6 @@ pub struct Storage {
 }
 
 impl Storage {
-    /// Descriptors kept open by default.
-    pub const DEFAULT_OPEN_FILES: usize = 512;
-
     /// Storage on `fs` that keeps at most `open_files` descriptors, whatever the number of partitions.
     pub fn new(fs: Arc<dyn FileSystem>, open_files: usize) -> Arc<Self> {
         Arc::new(Self {

@@ -6,7 +6,6 @@
 use std::sync::Arc;
 
 use milena_config::BrokerConfig;
-use milena_levels::Ability;
 use milena_wire::Uuid;
 
 use crate::tier::TierPointer;
@@ -15,7 +14,6 @@ use crate::{Image, Partition, Topic};
 /// The deletion of a hidden topic.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Deletion {
-    /// The topic's id.
     pub id: Uuid,
     /// The name that it had.
     pub name: String,
@@ -35,7 +33,6 @@ pub struct Deletion {
 
 /// The end of a transaction that a partition does not have yet.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[allow(missing_docs, reason = "the fields are those of WriteTxnMarkers")]
 pub struct OwedMarker {
     pub partition: i32,
     pub producer_id: i64,
@@ -57,9 +54,6 @@ impl Image {
     /// For how long a deletion or a reset can be undone, or why it is final.
     pub fn undo_ms(&self, config: &BrokerConfig) -> Result<i64, &'static str> {
         match config.undo_ms() {
-            _ if !self.level().allows(Ability::Undo) => {
-                Err("the cluster's level is too low for an undo; see `milena cluster upgrade status`")
-            }
             0 => Err("milena.undo.ms is 0"),
             undo_ms => Ok(undo_ms),
         }

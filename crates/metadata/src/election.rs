@@ -4,7 +4,6 @@
 //! operator's unclean election takes any live replica.
 
 use milena_bug_switches::{Bug, is_on};
-use milena_levels::Ability;
 use milena_records::LeaderEpoch;
 
 use crate::decide::longest_log;
@@ -24,11 +23,9 @@ pub enum Election {
 
 /// A change to one partition. Set the fields that change, then call [`Self::build`].
 pub struct PartitionChange<'a> {
-    /// The record before.
     pub before: &'a Partition,
     /// The ISR wanted. The caller must leave out fenced brokers.
     pub isr: Vec<BrokerId>,
-    /// The replicas wanted.
     pub replicas: Vec<BrokerId>,
     /// Replicas being added.
     pub adding: Vec<BrokerId>,
@@ -118,10 +115,7 @@ impl<'a> PartitionChange<'a> {
             self.election = Election::Online;
         }
         // The leader may have just won a comparison, and one of the others may have a shortened log.
-        let begins = eligible > 1
-            && before.leader.is_some()
-            && self.isr.is_empty()
-            && image.level().allows(Ability::SelfRepair);
+        let begins = eligible > 1 && before.leader.is_some() && self.isr.is_empty();
         self.recovering |= begins;
         let last_leader_waits = self.election != Election::Unclean
             && longest_log::candidates(image, before).iter().filter(|id| !self.lost.contains(id)).count() > 1;

@@ -2,14 +2,17 @@
 
 use std::sync::Arc;
 
-use imbl::{OrdMap, Vector};
+use imbl::{OrdMap, OrdSet, Vector};
 use milena_config::Overrides;
 use milena_levels::Level;
 use milena_quotas::Quotas;
 use milena_security::{Acls, DelegationToken, ScramCredential, ScramHash, Secret};
 use milena_state_machine::Changes;
+use milena_state_machine::Founding;
 use milena_wire::Uuid;
 
+use crate::decide::lost_ends::LostEnd;
+use crate::decide::replacements::Replacement;
 use crate::deleted_epochs::DeletedEpochs;
 use crate::deletion::Deletion;
 use crate::mirror::Mirrors;
@@ -40,6 +43,10 @@ pub struct Image {
     pub(crate) tiers: Tiers,
     pub(crate) registry: crate::registry::RegistryStage,
     pub(crate) import_notes: OrdMap<Arc<str>, Arc<str>>,
+    pub(crate) founding: Option<Founding>,
+    pub(crate) late_founders: OrdSet<BrokerId>,
+    pub(crate) lost_ends: OrdMap<(Uuid, i32), LostEnd>,
+    pub(crate) replacements: OrdMap<Uuid, Replacement>,
     pub(crate) deleted_epochs: DeletedEpochs,
     pub(crate) deletions: OrdMap<Uuid, Arc<Deletion>>,
     /// Stored and public ids of topics that have had another name, in both directions.
@@ -49,7 +56,6 @@ pub struct Image {
 /// A topic of an [`Image`].
 #[derive(Debug, Clone, PartialEq)]
 pub struct Topic {
-    /// Its name.
     pub name: Arc<str>,
     /// Its id; a topic created again under the same name has another one (KIP-516). Clients get [`Image::to_public`].
     pub id: Uuid,
@@ -142,7 +148,6 @@ impl Image {
         self.names.range(Arc::<str>::from(name)..).filter_map(|(_, id)| self.topic_by_id(*id))
     }
 
-    /// Number of topics.
     pub fn topic_count(&self) -> usize {
         self.names.len()
     }
@@ -176,24 +181,6 @@ impl Image {
     /// Whether a topic has had another name, even if it has its first one again.
     pub fn was_renamed(&self, stored_id: Uuid) -> bool {
         self.exchanged_ids.contains_key(&stored_id)
-    }
-
-    /// The id of a topic in requests and responses.
-    #[deprecated = "use `to_public`"]
-    pub fn public_id(&self, stored_id: Uuid) -> Uuid {
-        self.to_public(stored_id).0
-    }
-
-    /// The id of a topic on the disks.
-    #[deprecated = "use `to_stored`"]
-    pub fn stored_id(&self, public_id: Uuid) -> Uuid {
-        self.to_stored(PublicTopicId(public_id))
-    }
-
-    /// The topic that a request means by this id.
-    #[deprecated = "use `public_topic`"]
-    pub fn topic_by_public_id(&self, id: Uuid) -> Option<&Topic> {
-        self.public_topic(PublicTopicId(id))
     }
 
     /// The partition `index` of the topic `id`.
@@ -251,7 +238,6 @@ impl Image {
         self.secret.as_ref()
     }
 
-    /// The client quotas.
     pub fn quotas(&self) -> &Quotas {
         &self.quotas
     }

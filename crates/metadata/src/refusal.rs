@@ -12,7 +12,6 @@ use crate::{BrokerEpoch, BrokerId};
 /// Tools print these texts and scripts search them, so they are worded as Kafka's controller words them, capital letter
 /// and full stop included.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
-#[allow(missing_docs, reason = "each variant's text says what it means")]
 pub enum Refusal {
     #[error("{0}")]
     InvalidTopicName(String),
@@ -185,6 +184,8 @@ pub enum Refusal {
     StaleBrokerEpoch { expected: BrokerEpoch, got: BrokerEpoch },
     #[error("Expected cluster id {expected}, but got cluster id {got}")]
     OtherCluster { expected: String, got: String },
+    #[error(transparent)]
+    BelowFloor(crate::decide::floor::BelowFloor),
 
     #[error("The controller does not know of the sender's epochs yet.")]
     ControllerBehind,
@@ -293,6 +294,7 @@ impl Refusal {
             Self::ControllerNotRegistered(_) => ErrorCode::ControllerIdNotRegistered,
             Self::StaleBrokerEpoch { .. } => ErrorCode::StaleBrokerEpoch,
             Self::OtherCluster { .. } => ErrorCode::InconsistentClusterId,
+            Self::BelowFloor(_) => ErrorCode::UnsupportedVersion,
             Self::ControllerBehind => ErrorCode::NotController,
             Self::FencedLeaderEpoch => ErrorCode::FencedLeaderEpoch,
             Self::OldPartitionEpoch => ErrorCode::InvalidUpdateVersion,

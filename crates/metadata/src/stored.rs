@@ -6,7 +6,7 @@ use milena_wire::Uuid;
 use prost::Message;
 use thiserror::Error;
 
-#[allow(missing_docs, clippy::all, unused_qualifications)]
+#[allow(clippy::all, unused_qualifications)]
 pub(crate) mod proto {
     include!("generated/milena.metadata.v1.rs");
 }

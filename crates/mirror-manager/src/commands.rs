@@ -3,14 +3,13 @@
 use std::collections::BTreeSet;
 
 use milena_cluster::Explained;
-use milena_levels::Ability;
 use milena_metadata::decide::Decision;
 use milena_metadata::decide::mirrors::MirrorRefusal;
 use milena_metadata::decide::mirrors::commands::{self, MirrorUpdate, Selection};
 use milena_metadata::decide::mirrors::promotion::{self, Terms};
 use milena_metadata::decide::mirrors::source::follow_acls;
 use milena_metadata::mirror::{ClientSettings, Mirror, NameFilter};
-use milena_metadata::{Image, Record, TooEarly};
+use milena_metadata::{Image, Record};
 use milena_registry::transfer::GivenUp;
 use milena_reports::mirrors::{MirrorChange, MirrorCheck, MirrorSource, NewMirror};
 use milena_security::Acl;
@@ -36,11 +35,9 @@ impl MirrorManager {
     ) -> Result<MirrorCheck, Explained> {
         let mut mirror = mirror_of(new.clone());
         let image = self.image();
-        let (needs, cluster) = (Ability::Mirrors.level(), image.level());
         let allowed = commands::create(&image, &mirror, &mut milena_random::word).map(drop);
         let (mut check, survey) = self.check(&image, &mirror, &new, &GivenUp::default()).await;
         check.problems.extend(allowed.err().filter(|_| creates).map(|refusal| refusal.to_string()));
-        check.problems.extend((cluster < needs).then(|| TooEarly { needs, cluster }.to_string()));
         if creates && check.problems.is_empty() {
             mirror.source_cluster_id.clone_from(&check.source_cluster_id);
             self.command(records, |image| commands::create(image, &mirror, &mut milena_random::word)).await?;
@@ -144,7 +141,7 @@ impl MirrorManager {
             return Ok(None);
         };
         let source = Source::of(&mirror, &mut None, QUESTION_TIMEOUT).await?;
-        let entries = source.acls(self.image().level()).await?.complete()?;
+        let entries = source.acls().await?.complete()?;
         self.change_all(|image| follow_acls(image, name, &entries)).await?;
         Ok(Some(entries))
     }

@@ -3,12 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use milena_cluster::Explained;
-use milena_levels::Ability;
 use milena_metadata::decide::Decision;
 use milena_metadata::decide::mirrors::{MirrorRefusal, acls, durability, failback};
 use milena_metadata::mirror::Mirror;
 use milena_metadata::records::TopicDeleted;
-use milena_metadata::{Image, PublicTopicId, Record, TooEarly};
+use milena_metadata::{Image, PublicTopicId, Record};
 use milena_registry::transfer::GivenUp;
 use milena_reports::mirrors::{Failback, MirrorCheck};
 use milena_reports::words::{listed, some_of};
@@ -36,13 +35,9 @@ impl MirrorManager {
         records: &mut Vec<Record>,
     ) -> Result<MirrorCheck, Explained> {
         let image = self.image();
-        let (needs, cluster) = (Ability::Transfers.level(), image.level());
-        if cluster < needs {
-            return Err(refused(TooEarly { needs, cluster }));
-        }
         let mut mirror = mirror_of(request.mirror.clone());
         let source = Source::open(&mirror, QUESTION_TIMEOUT).await?;
-        let theirs = source.acls(cluster).await?;
+        let theirs = source.acls().await?;
         mirror.copies_acls |= !request.keep_acls && !matches!(theirs, SourceAcls::NotEnforced);
         mirror.source_cluster_id = source.cluster_id.clone();
         let settings = SourceSettings::read(&source, &mirror, &source.groups(&mirror.groups).await?, &image)

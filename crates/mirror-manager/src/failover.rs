@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use milena_cluster::Explained;
-use milena_levels::Ability;
 use milena_metadata::decide::mirrors::commands::Selection;
 use milena_metadata::decide::mirrors::point::{self, Epochs};
 use milena_metadata::decide::mirrors::{MirrorRefusal, promotion};
@@ -61,12 +60,6 @@ pub(crate) fn reachable_point(
     mirror: &str,
     progress: &ClusterProgress,
 ) -> Result<Option<Arc<ConsistentPoint>>, String> {
-    if !image.level().allows(Ability::Transfers) {
-        return Err(format!(
-            "that needs level {}; run `milena cluster upgrade finalize`",
-            Ability::Transfers.level()
-        ));
-    }
     let point = image.mirrors().point(mirror);
     for (entry, topic) in image.mirrored_topics(mirror).filter(|(it, _)| it.state != MirrorState::Promoted) {
         for (index, _) in topic.iter() {

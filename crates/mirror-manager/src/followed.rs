@@ -3,7 +3,6 @@
 
 use std::collections::BTreeMap;
 
-use milena_levels::Ability;
 use milena_metadata::decide::{Decision, registry};
 use milena_metadata::mirror::{Mirror, Setting};
 use milena_metadata::records::MirroredSettingSet;
@@ -27,8 +26,6 @@ pub(crate) struct Followed {
     pub(crate) settings: SourceSettings,
     /// Why the source's schemas are not all here.
     pub(crate) schemas_error: Option<String>,
-    /// The source's last values, for as long as the level does not allow them in the metadata.
-    unstored: Settings,
     has_reserved_ids: bool,
     has_reserved_first_ids: bool,
 }
@@ -86,7 +83,7 @@ impl Followed {
         is_dry_run: bool,
     ) -> Result<(), MirrorError> {
         self.settings = SourceSettings::read(source, mirror, groups, image).await;
-        let (before, here) = (self.last_seen(image, mirror), settings::all_in(image));
+        let (before, here) = (image.mirrors().source_settings(&mirror.name), settings::all_in(image));
         let SourceSettings { values, unreadable, left_out: named } = &mut self.settings;
         // What cannot be read has not been removed.
         let unread = before.clone().into_iter().filter(|(it, _)| unreadable.contains_key(&kind_of(it)));
@@ -103,29 +100,23 @@ impl Followed {
         });
         named.extend(own.map(|it| left_out(it, "only this cluster has it, and it stays")));
         if !is_dry_run {
-            manager.change_all(|image| self.next_changes(image, mirror, &now)).await?;
-            self.unstored = if image.level().allows(Ability::Transfers) { Settings::new() } else { now };
+            manager.change_all(|image| Self::next_changes(image, mirror, &now)).await?;
         }
         Ok(())
     }
 
-    fn last_seen(&self, image: &Image, mirror: &Mirror) -> Settings {
-        self.unstored.clone().into_iter().chain(image.mirrors().source_settings(&mirror.name)).collect()
-    }
-
     /// A value and its note are in the same command, so that a crash cannot make a copied value pass for an own one.
-    fn next_changes(&self, image: &Image, mirror: &Mirror, now: &Settings) -> Decision<()> {
+    fn next_changes(image: &Image, mirror: &Mirror, now: &Settings) -> Decision<()> {
         if image.mirrors().get(&mirror.name).is_none() {
             return Decision::unchanged(());
         }
-        let (before, here) = (self.last_seen(image, mirror), settings::all_in(image));
+        let (before, here) = (image.mirrors().source_settings(&mirror.name), settings::all_in(image));
         let (changes, _) = follow(&before, now, |it| here.get(it).cloned());
-        let (mut changes, stored) =
-            (BTreeMap::from_iter(changes), image.mirrors().source_settings(&mirror.name));
+        let mut changes = BTreeMap::from_iter(changes);
         let mut records = Vec::new();
         for setting in now.keys().chain(before.keys().filter(|it| !now.contains_key(it))) {
             records.extend(changes.remove(setting).and_then(|value| settings::record(setting, value, image)));
-            if stored.get(setting) != now.get(setting) && image.level().allows(Ability::Transfers) {
+            if before.get(setting) != now.get(setting) {
                 records.push(noted(mirror, setting, now.get(setting)));
             }
             if records.len() >= COMMAND_RECORDS {

@@ -60,7 +60,7 @@ pub(crate) async fn answer(
         let decide = |image: &Image| match image.topic(&namesake.name) {
             Some(topic) if topic.id == namesake.id && is_held(image, topic, &held) => {
                 let mut records = replace(image)?.records;
-                records.extend(replacements::note(image, deleted.id, namesake.id, &bounds));
+                records.push(replacements::note(deleted.id, namesake.id, bounds.clone()));
                 Ok(Decision { records, answer: true })
             }
             _ => Ok(Decision { records: Vec::new(), answer: false }),
@@ -97,9 +97,7 @@ pub(crate) async fn answer(
         MergeRequest::Hold { finishing, lease_ms } => {
             serde_json::to_vec(&hold(services, namesake.id, &finishing, lease_ms))
         }
-        MergeRequest::Exchange(held) => serde_json::to_vec(&exchange(held, Vec::new()).await?),
         MergeRequest::ExchangeWithStarts(held, starts) => serde_json::to_vec(&exchange(held, starts).await?),
-        _ => return Err(ErrorCode::InvalidRequest.into()),
     };
     Ok(answer.expect("an answer has no maps").into())
 }

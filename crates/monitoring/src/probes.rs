@@ -28,9 +28,8 @@ const BULK_STEP: Duration = Duration::from_secs(5);
 const QUICK_SYNC: Duration = Duration::from_millis(100);
 
 pub(crate) async fn report(services: &Services) -> ProbeReport {
-    let mut report = ProbeReport::default();
-    (report.links, report.syncs_ms) = tokio::join!(links(services), syncs(services));
-    report
+    let (links, syncs_ms) = tokio::join!(links(services), syncs(services));
+    ProbeReport { links, syncs_ms }
 }
 
 async fn links(services: &Services) -> Vec<Link> {

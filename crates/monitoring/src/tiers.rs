@@ -68,7 +68,6 @@ pub(crate) async fn answer_about_loss(
             audited.end(true);
             serde_json::to_vec(&())
         }
-        _ => return Ok(Vec::new()),
     };
     Ok(answer.expect("a report has only names as keys"))
 }

@@ -59,10 +59,12 @@ impl UsageHistory {
 
     /// The report, with the topics for which `shows` is true.
     pub(crate) fn report(&self, services: &Services, shows: &dyn Fn(&str) -> bool) -> UsageReport {
-        let mut report = UsageReport::default();
-        report.users = services.quotas.users.report();
-        report.groups = services.coordination.known().group_count() as u64;
-        report.excesses = excesses::recent(services.cluster.settings().budgets());
+        let mut report = UsageReport {
+            users: services.quotas.users.report(),
+            groups: services.coordination.known().group_count() as u64,
+            excesses: excesses::recent(services.cluster.settings().budgets()),
+            ..UsageReport::default()
+        };
         let (since, earlier) = &self.users.lock().unwrap().older;
         report.seconds = since.elapsed().as_secs_f64();
         for it in &mut report.users {
@@ -86,10 +88,12 @@ impl UsageHistory {
             let mut writers = topic_users(services, topic).users;
             writers.retain(|it| it.last_write_ms.is_some());
             writers.sort_by_key(|it| Reverse(it.last_write_ms));
-            let mut size = TopicSize::default();
-            (size.topic, size.bytes, size.grown_bytes) = (topic.to_string(), now[topic], grown(topic));
-            size.writers = writers.into_iter().take(WRITERS).map(|it| it.user).collect();
-            report.topics.push(size);
+            report.topics.push(TopicSize {
+                topic: topic.to_string(),
+                bytes: now[topic],
+                grown_bytes: grown(topic),
+                writers: writers.into_iter().take(WRITERS).map(|it| it.user).collect(),
+            });
         }
     }
 }

@@ -11,11 +11,11 @@ pub(crate) async fn report(members: &Members) -> ZoneReport {
     let asked = Vec::from_iter(members.formed().into_iter().map(|it| raft_status::of_leader(it, peers)));
     let (groups, racks) = tokio::join!(join_all(asked), zones::controller_racks(&image, peers));
     let combined = image.live_brokers().filter(|it| !it.broker_only).map(|it| it.id.0);
-    let mut report = ZoneReport::default();
-    report.groups = groups.iter().map(group).collect();
-    report.controller_racks = racks.into_iter().map(|(id, rack)| (id.0, rack)).collect();
-    report.controllers = image.controllers().map(|it| it.id.0).chain(combined).collect();
-    report
+    ZoneReport {
+        groups: groups.iter().map(group).collect(),
+        controller_racks: racks.into_iter().map(|(id, rack)| (id.0, rack)).collect(),
+        controllers: image.controllers().map(|it| it.id.0).chain(combined).collect(),
+    }
 }
 
 fn group(status: &GroupStatus) -> RaftGroup {

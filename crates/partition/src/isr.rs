@@ -14,7 +14,6 @@ use crate::{Leadership, ReplicaState, Role};
 /// [`ReplicaState::isr_answered`], together with this value.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct IsrChange {
-    /// The leader epoch of the leader.
     pub leader_epoch: LeaderEpoch,
     /// Partition epoch on which the change is based.
     pub partition_epoch: i32,
@@ -48,9 +47,6 @@ pub struct IsrLimits {
     /// `min.insync.replicas` members and a majority of the replicas remain.
     pub stall_max_ms: i64,
 }
-
-#[doc(hidden)]
-pub type Patience = IsrLimits;
 
 impl Default for IsrLimits {
     fn default() -> Self {
@@ -106,7 +102,7 @@ impl ReplicaState {
         self.next_isr_change_without(now_ms, limits, &[])
     }
 
-    /// The same, but no new change adds one of the `excluded` brokers.
+    /// As [`Self::next_isr_change`], but no new change adds one of the `excluded` brokers.
     pub fn next_isr_change_without(
         &mut self,
         now_ms: i64,

@@ -31,7 +31,7 @@ pub use epochs::{EpochCache, EpochEnd, EpochEntry};
 pub use fetch::{FetchRefusal, FetchVerdict, FollowerFetch};
 pub use follow::{BatchVerdict, Judgement, Position, Reply};
 pub use followers::Follower;
-pub use isr::{IsrAnswer, IsrChange, IsrLimits, Patience};
+pub use isr::{IsrAnswer, IsrChange, IsrLimits};
 pub use leadership::{
     AppendRefusal, BrokerLife, EpochRefusal, Leadership, Lives, Replication, Role, Transition,
 };

@@ -23,7 +23,6 @@ pub struct LogBounds {
     pub end: Offset,
 }
 
-/// State of one replica.
 #[derive(Debug, Clone)]
 pub struct ReplicaState {
     pub(crate) broker: i32,
@@ -45,8 +44,6 @@ pub struct ReplicaState {
     pub(crate) longer_log: Option<i32>,
     /// See [`ReplicaState::hold`].
     is_held: bool,
-    /// See [`ReplicaState::set_reports_end`].
-    reports_end: bool,
     /// The latest time that was passed in.
     pub(crate) now_ms: i64,
     pub(crate) lag_max_ms: i64,
@@ -74,7 +71,6 @@ impl ReplicaState {
             awaits_metadata: false,
             longer_log: None,
             is_held: false,
-            reports_end: false,
             now_ms: 0,
             lag_max_ms: IsrLimits::default().lag_max_ms,
             stall_max_ms: IsrLimits::default().stall_max_ms,
@@ -181,18 +177,10 @@ impl ReplicaState {
         self.is_held && self.role() == Role::Leader
     }
 
-    /// Makes a recovering leader refuse clients until the metadata has its log end. Call this before [`Self::lead`].
-    pub fn set_reports_end(&mut self, reports_end: bool) {
-        self.reports_end = reports_end;
-    }
-
     /// Whether this leader may lack records that groups have read, and has not reported its log end yet. A mirror copies
     /// lost records again at the same offsets.
     pub fn owes_end(&self) -> bool {
-        self.leadership.recovering
-            && self.reports_end
-            && self.role() == Role::Leader
-            && self.origin != Origin::Mirrored
+        self.leadership.recovering && self.role() == Role::Leader && self.origin != Origin::Mirrored
     }
 
     /// Whether a client may append; `requires_all` for `acks=all`.

@@ -132,8 +132,6 @@ fn a_committed_write_with_too_few_copies_left_is_indeterminate() {
 #[test]
 fn recovering_leader_takes_no_record_until_it_has_reported_its_end() {
     let mut leader = replica(1, 10, 10, Leadership { recovering: true, ..led(1, 1, &[1], &[1], 1) });
-    assert_eq!(leader.check_append(true), Ok(()), "below the level");
-    leader.set_reports_end(true);
     assert_eq!(leader.check_append(true), Err(AppendRefusal::NotLeader { leader: -1, leader_epoch: -1 }));
     leader.hold(true);
     assert_eq!(leader.next_isr_change(0, &IsrLimits::default()), None);

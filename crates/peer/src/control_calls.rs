@@ -57,23 +57,15 @@ impl PeerSecurity {
         })
     }
 
-    /// Asks the node at `address` where its cluster was before a copy or a move. `None` if its release does not know the
-    /// call. The caller limits the time.
+    /// Asks the node at `address` where its cluster was before a copy or a move. The caller limits the time.
     pub fn former_addresses<'a>(
         &'a self,
         address: &'a str,
-    ) -> BoxFuture<'a, Result<Option<FormerAddressesResponse>, String>> {
+    ) -> BoxFuture<'a, Result<FormerAddressesResponse, String>> {
         Box::pin(async move {
-            match self
-                .control_client(address, Duration::MAX)
-                .await?
-                .former_addresses(FormerAddressesRequest {})
-                .await
-            {
-                Ok(answer) => Ok(Some(answer.into_inner())),
-                Err(status) if status.code() == tonic::Code::Unimplemented => Ok(None),
-                Err(status) => Err(reason(&status)),
-            }
+            let mut client = self.control_client(address, Duration::MAX).await?;
+            let answer = client.former_addresses(FormerAddressesRequest {}).await;
+            answer.map(Response::into_inner).map_err(|status| reason(&status))
         })
     }
 
@@ -82,7 +74,6 @@ impl PeerSecurity {
         Box::pin(async move {
             match self.control_client(address, Duration::MAX).await?.founding(FoundingRequest {}).await {
                 Ok(answer) => answer.into_inner().founding.parse().map_err(|error| format!("{error}")),
-                Err(status) if status.code() == tonic::Code::Unimplemented => Ok(Founding::UNNAMED),
                 Err(status) => Err(reason(&status)),
             }
         })
@@ -171,43 +162,31 @@ impl Peers {
         })
     }
 
-    /// Asks the controller whether this node may stop. `None` if its release does not know the call.
+    /// Asks the controller whether this node may stop.
     pub fn request_stop(
         &self,
         to: NodeId,
         request: StopRequest,
         max_wait: Duration,
-    ) -> BoxFuture<'_, Result<Option<StopResponse>, Unreachable>> {
+    ) -> BoxFuture<'_, Result<StopResponse, Unreachable>> {
         Box::pin(async move {
             let call = self.call(to, Purpose::Control);
-            let mut client = client(&call)?;
-            let answer = async {
-                match client.request_stop(call.request(request)).await {
-                    Err(status) if status.code() == tonic::Code::Unimplemented => Ok(Response::new(None)),
-                    answer => answer.map(|it| it.map(Some)),
-                }
-            };
-            call.within(max_wait, answer).await
+            let request = call.request(request);
+            call.within(max_wait, client(&call)?.request_stop(request)).await
         })
     }
 
-    /// Asks the leader of a group to readmit a voter that has lost its log. `None` if its release cannot.
+    /// Asks the leader of a group to readmit a voter that has lost its log.
     pub fn readmit(
         &self,
         to: NodeId,
         request: ReadmitRequest,
         max_wait: Duration,
-    ) -> BoxFuture<'_, Result<Option<ReadmitResponse>, Unreachable>> {
+    ) -> BoxFuture<'_, Result<ReadmitResponse, Unreachable>> {
         Box::pin(async move {
             let call = self.call(to, Purpose::Control);
-            let (mut client, request) = (client(&call)?, call.request(request));
-            let answer = async move {
-                match client.readmit(request).await {
-                    Err(status) if status.code() == tonic::Code::Unimplemented => Ok(Response::new(None)),
-                    answer => answer.map(|it| it.map(Some)),
-                }
-            };
-            call.within(max_wait, answer).await
+            let request = call.request(request);
+            call.within(max_wait, client(&call)?.readmit(request)).await
         })
     }
 

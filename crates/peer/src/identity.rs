@@ -18,21 +18,14 @@ const FOUNDED_CLUSTER: &str = "milena-founded-cluster";
 const FOUNDING: &str = "milena-founding";
 const FROM: &str = "milena-from";
 const TO: &str = "milena-to";
-/// See [`crate::history`]. Releases up to 0.9.0 neither send nor read it.
+/// See [`crate::history`].
 const DIRECTORIES: &str = "milena-directories";
 const PROTOCOL_KEY: &str = "milena-protocol";
 /// The newest level that the caller supports. The first release sends none and supports the first level.
 const LEVEL: &str = "milena-level";
 
-/// Protocol version between nodes, sent with every call and in the response to a follower. It is raised when a node of
-/// the previous release would misinterpret this one.
-///
-/// - 1: no version was sent
-/// - 2: a leader returns the epoch of the follower's last record, by which the follower judges the response
+/// Sent with every call and in the response to a follower. Release 0.12.0 replicates with no node that leaves it out.
 pub(crate) const PROTOCOL: u32 = 2;
-
-/// Oldest version of a node with which replication works.
-const OLDEST: u32 = 2;
 
 /// Identity of this node for other nodes. Clones share the level.
 #[derive(Clone, Debug)]
@@ -124,7 +117,6 @@ impl Identity {
         }
     }
 
-    /// The node id.
     pub fn node(&self) -> NodeId {
         self.node
     }
@@ -188,7 +180,7 @@ impl Identity {
 
 /// How the refusal of a call for another cluster begins, in every release.
 const OTHER_CLUSTER: &str = "this node belongs to cluster";
-/// The same of a call for another node.
+/// As [`OTHER_CLUSTER`], of a call for another node.
 const OTHER_NODE: &str = "this is node";
 
 /// Whether a call was refused because it has reached another node than the one that it names.
@@ -207,21 +199,6 @@ pub(crate) fn add_protocol(metadata: &mut MetadataMap) {
     metadata.insert(PROTOCOL_KEY, PROTOCOL.into());
 }
 
-/// Checks that replication with `node` works, given the metadata of its call or response. The error says which releases
-/// do not fit and what to do.
-pub(crate) fn check_protocol(metadata: &MetadataMap, node: NodeId) -> Result<(), String> {
-    let value = parsed(metadata, PROTOCOL_KEY).unwrap_or(1);
-    match value {
-        ..OLDEST => Err(format!(
-            "node {node} is of an earlier release (protocol {value}, this one needs {OLDEST}): replicas are not copied \
-             between the two; stop node {node} and start it with this release, or stop all nodes and upgrade them \
-             together"
-        )),
-        // A later release decides itself whether it understands this one.
-        _ => Ok(()),
-    }
-}
-
 fn node(metadata: &MetadataMap, key: &str) -> Result<NodeId, Status> {
     parsed(metadata, key)
         .map(NodeId)
@@ -235,23 +212,6 @@ fn parsed<T: std::str::FromStr>(metadata: &MetadataMap, key: &str) -> Option<T> 
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn earlier_release_is_told_apart_and_what_to_do_is_said() {
-        let mut metadata = MetadataMap::new();
-        let refusal = check_protocol(&metadata, NodeId(7)).unwrap_err();
-        assert!(
-            refusal.starts_with("node 7 is of an earlier release (protocol 1, this one needs 2)"),
-            "{refusal}"
-        );
-        assert!(refusal.contains("start it with this release"), "{refusal}");
-        add_protocol(&mut metadata);
-        assert_eq!(check_protocol(&metadata, NodeId(7)), Ok(()));
-        metadata.insert(PROTOCOL_KEY, (PROTOCOL + 1).into());
-        assert_eq!(check_protocol(&metadata, NodeId(7)), Ok(()), "a later one judges for itself");
-        metadata.insert(PROTOCOL_KEY, "two".parse().unwrap());
-        assert!(check_protocol(&metadata, NodeId(7)).is_err());
-    }
 
     #[test]
     fn node_that_cannot_read_what_the_cluster_writes_is_refused() {
@@ -320,6 +280,6 @@ mod tests {
     #[test]
     fn every_call_says_its_protocol() {
         let identity = Identity::unprotected("cluster", NodeId(1)).unwrap();
-        assert_eq!(check_protocol(identity.call(NodeId(2), ()).metadata(), NodeId(1)), Ok(()));
+        assert_eq!(parsed(identity.call(NodeId(2), ()).metadata(), PROTOCOL_KEY), Some(2));
     }
 }

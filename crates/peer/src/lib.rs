@@ -7,7 +7,6 @@
 //!
 //! Calls return boxed futures: rustc compiles the body of an `async fn` in the crate that awaits it, and with it much of
 //! tonic and hyper.
-#![warn(missing_docs)]
 
 mod addresses;
 pub mod balance;
@@ -36,7 +35,7 @@ pub mod transactions;
 mod zone;
 
 /// Code generated from `proto/`, with one module per file.
-#[allow(missing_docs, unused_qualifications, clippy::all)]
+#[allow(unused_qualifications, clippy::all)]
 mod generated {
     /// The service of `proto/raft.proto`; its messages are in crate `quorum`.
     pub(crate) mod raft {

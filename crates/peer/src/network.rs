@@ -292,13 +292,7 @@ impl Network for Peers {
         let call = self.call(to, Purpose::Liveness);
         async move {
             let mut client = call.client()?;
-            let answer = client.compare(call.request(request)).map(|answer| match answer {
-                Err(status) if status.code() == tonic::Code::Unimplemented => {
-                    Ok(Response::new(CompareResponse::default()))
-                }
-                answer => answer,
-            });
-            call.within_call_timeout(answer).await
+            call.within_call_timeout(client.compare(call.request(request))).await
         }
         .boxed()
     }

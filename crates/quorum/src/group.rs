@@ -77,12 +77,10 @@ impl GroupHandle {
         self.inner.tasks.lock().unwrap().push(task.abort_handle());
     }
 
-    /// The group's id.
     pub fn id(&self) -> GroupId {
         self.inner.group
     }
 
-    /// The id of this node.
     pub fn node_id(&self) -> NodeId {
         self.inner.node
     }
@@ -144,13 +142,6 @@ impl GroupHandle {
             learners: membership.non_write_voter_ids().collect(),
             replicas,
         }
-    }
-
-    /// The name of release 0.5.0.
-    #[doc(hidden)]
-    #[deprecated = "use `brief_status`"]
-    pub fn vitals(&self) -> BriefStatus {
-        self.brief_status()
     }
 
     /// The round trip to the most distant voter, as far as it was measured.

@@ -6,7 +6,6 @@
 //!
 //! openraft implements the consensus and is hidden by this crate: none of its types is in the public interface, and
 //! [`Network`] and [`Inbound`] use the messages of `proto/raft.proto`.
-#![warn(missing_docs)]
 
 mod answered;
 mod candidacy;
@@ -45,7 +44,6 @@ mod types;
 mod wal;
 
 /// Messages of `proto/raft.proto`, sent between nodes and stored on disk.
-#[allow(missing_docs)]
 pub mod message {
     include!("generated/milena.raft.rs");
 }
@@ -60,9 +58,6 @@ pub use milena_state_machine::Changes;
 pub use milena_state_machine::{Founding, GroupId, NodeId};
 pub use network::{Network, Unreachable};
 pub use node::Node;
-/// The name of release 0.5.0.
-#[doc(hidden)]
-pub use status::BriefStatus as Vitals;
 pub use status::{BriefStatus, GroupStatus, LeaderInfo, ReplicaStatus};
 pub use stored::{LogEnd, StoredLog};
 pub use wal::{Damage, Recovery};

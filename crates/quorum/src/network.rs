@@ -51,7 +51,7 @@ pub trait Network: Send + Sync + 'static {
         chunks: BoxStream<'static, SnapshotChunk>,
     ) -> BoxFuture<'static, Result<SnapshotResponse, Unreachable>>;
 
-    /// Asks a member about its log and state. The answer is empty if it cannot tell, as in an earlier release.
+    /// Asks a member about its log and state. The answer is empty if it cannot tell.
     fn compare(
         &self,
         _to: NodeId,

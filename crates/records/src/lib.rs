@@ -4,8 +4,6 @@
 //! bytes enter; afterwards its body is shared and never copied, and only the 61 header bytes are
 //! written anew.
 
-#![warn(missing_docs)]
-
 mod batch;
 mod builder;
 mod compact;

@@ -5,8 +5,8 @@ use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 use futures_util::future::{LocalBoxFuture, join_all};
-use milena_schema_formats::SchemaId;
 use milena_registry::entry::{Bundle, Entry};
+use milena_schema_formats::SchemaId;
 
 use crate::client::encoded;
 use crate::{RegistryClient, RegistryError, subject_path};
@@ -58,7 +58,7 @@ impl RegistryClient {
         })
     }
 
-    /// The same for a version of a subject, by default the latest.
+    /// As [`Self::bundle`], for a version of a subject, by default the latest.
     pub(crate) async fn bundle_of(&self, subject: &str, version: Option<i32>) -> Found<Bundle> {
         let version = version.map_or_else(|| "latest".to_owned(), |it| it.to_string());
         let path = format!("{}/versions/{version}", subject_path("/subjects", subject));

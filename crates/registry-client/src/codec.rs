@@ -7,10 +7,10 @@ use std::time::{Duration, Instant};
 
 use futures_util::future::LocalBoxFuture;
 use milena_client::Client;
-use milena_schema_formats::{Format, RecordPart, Schema, SchemaId, SchemaSource, Unions, frame_prefix, json};
 use milena_records::Record;
 use milena_registry::entry::{Bundle, RuleSet};
 use milena_registry::validation::part_of;
+use milena_schema_formats::{Format, RecordPart, Schema, SchemaId, SchemaSource, Unions, frame_prefix, json};
 use serde_json::Value;
 
 use crate::{RegistryClient, RegistryError, number_keys};
@@ -29,9 +29,7 @@ pub enum Choice {
     None,
     /// The latest version of the subject, if that exists.
     IfAny,
-    /// The latest version.
     Latest,
-    /// This version.
     Version(i32),
     /// The schema with this id.
     Id(u32),
@@ -50,11 +48,9 @@ pub struct Decoded {
 
 /// A parsed schema with its id.
 pub struct Encoder {
-    /// The id.
     pub id: u32,
     /// Its number in a subject, in the one that was asked for if that has it.
     pub version: Option<i32>,
-    /// The format.
     pub format: Format,
     schema: Box<dyn Schema>,
     rules: RuleSet,
@@ -140,7 +136,7 @@ impl Codec {
         })
     }
 
-    /// The same with a style for each format.
+    /// As [`Self::decode`], with a style for each format.
     pub(crate) async fn decode_in(
         &mut self,
         (topic, record): (&str, &Record<'_>),
@@ -258,8 +254,8 @@ impl Encoder {
         Ok([frame_prefix(self.id, self.format, &path), payload.map_err(|why| misfit(&why.0))?].concat())
     }
 
-    /// The same for the content of a JSON string. It is read as JSON only if the schema takes no such string, or is a
-    /// JSON schema that may mean a document: many of those name no type.
+    /// As [`Self::encode`], for the content of a JSON string. It is read as JSON only if the schema takes no such
+    /// string, or is a JSON schema that may mean a document: many of those name no type.
     pub(crate) fn encode_string(
         &self,
         text: &[u8],

@@ -12,5 +12,5 @@ pub mod number_keys;
 
 pub use client::{RegistryClient, RegistryError, subject_path};
 pub use codec::{Choice, Codec, Decoded, Encoder};
-pub use milena_schema_formats::{Format, RecordPart, Unions};
 pub use milena_registry::entry::{Entry, Reference};
+pub use milena_schema_formats::{Format, RecordPart, Unions};

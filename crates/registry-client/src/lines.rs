@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use futures_util::future::LocalBoxFuture;
 use milena_admin::record::{Consumed, NewRecord, json};
-use milena_schema_formats::{RecordPart, Unions};
 use milena_registry::entry::to_json;
+use milena_schema_formats::{RecordPart, Unions};
 use serde_json::value::RawValue;
 
 use crate::{Choice, Codec, Decoded, RegistryError};
@@ -80,7 +80,7 @@ impl Codec {
         Box::pin(async move { self.encode_with(topic, record, &encodings.clone().into()).await })
     }
 
-    /// The same for what [`parse`] has read.
+    /// As [`Self::encode`], for what [`parse`] has read.
     pub fn encode_with<'a>(
         &'a mut self,
         topic: &'a str,

@@ -1,7 +1,7 @@
 //! Tells a key that is a number of eight bytes from one with a schema. Most such numbers begin with a zero, like an id.
 
-use milena_schema_formats::RecordPart;
 use milena_records::Record;
+use milena_schema_formats::RecordPart;
 
 /// Whether the bytes alone cannot tell.
 pub fn is_possible(record: &Record<'_>, part: RecordPart) -> bool {

@@ -6,8 +6,6 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use milena_cluster::{Cluster, raft_status};
 use milena_config::HttpApi;
-use milena_levels::Ability;
-use milena_metadata::TooEarly;
 use milena_metadata::decide::registry::found;
 use milena_metadata::records::IMPORTED_COORDINATOR_EPOCH;
 use milena_registry::api::{self, Need, Outcome, Recency};
@@ -202,11 +200,8 @@ impl RegistryManager {
     }
 
     async fn form(&self, request: &RegistryRequest) -> Result<(), Refusal> {
-        let (needs, cluster) = (Ability::Schemas.level(), self.cluster.committed.image().level());
         if self.is_formed() {
             return Ok(());
-        } else if cluster < needs {
-            return Err(Code::NotPermitted.because(TooEarly { needs, cluster }.to_string()));
         } else if self.awaits_import() && request.target != api::IMPORT_PATH {
             return Err(Code::NotPermitted.because(
                 "this cluster has a topic _schemas, whose ids would be given out again; run `milena schema import \

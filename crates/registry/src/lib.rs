@@ -18,7 +18,7 @@ pub mod transfer;
 pub mod validation;
 
 /// `proto/registry_state.proto`.
-#[allow(missing_docs, clippy::all, unused_qualifications)]
+#[allow(clippy::all, unused_qualifications)]
 pub mod stored {
     include!("generated/milena.registry.v1.rs");
 }

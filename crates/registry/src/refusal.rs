@@ -5,7 +5,6 @@ use serde_json::json;
 
 /// Confluent's error codes. The first three digits are the status.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[allow(missing_docs, reason = "the names say it all")]
 pub enum Code {
     BadRequest = 400,
     Denied = 40301,

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use milena_config::{NameStrategy, SchemaRules};
-use milena_schema_formats::{Format, Framed, Invalid, RecordPart, SchemaId};
 use milena_records::{BatchRecords, MAX_RECORD_ERRORS, Prefix, Prefixes, Record};
+use milena_schema_formats::{Format, Framed, Invalid, RecordPart, SchemaId};
 
 use crate::parsed::{KEPT_BYTES, Parsed};
 use crate::{ParsedSchemas, Registry, Version, subject};

@@ -18,8 +18,8 @@ use milena_log::recovery::{Others, Policy, Step};
 use milena_log::{Error, LastShutdown, Reason};
 use milena_metadata::{BrokerId, Delta, Image, Partition, PartitionChanged, Resource, Topic};
 use milena_partition::Lives;
-use milena_replica::{owner_of, step_while_open};
 use milena_replica::{lives, origin};
+use milena_replica::{owner_of, step_while_open};
 use milena_server_common::settings::Settings;
 use milena_server_common::task::{self, Task};
 use milena_server_common::view::View;
@@ -46,7 +46,6 @@ const SYNC_TOGETHER: usize = 32;
 
 /// Keeps the open partitions and the published view in step with the committed image.
 pub struct Applier {
-    /// This broker.
     pub broker: BrokerId,
     /// The committed metadata.
     pub committed: Committed,
@@ -56,7 +55,6 @@ pub struct Applier {
     pub partitions: Arc<Partitions>,
     /// This broker's data directories.
     pub data_dirs: Arc<DataDirs>,
-    /// The current settings.
     pub settings: Arc<Settings>,
     /// Fetch the partitions that this broker follows.
     pub fetchers: Arc<Fetchers>,
@@ -301,9 +299,6 @@ impl Applier {
         };
         if let Some(topic) = image.stored_topic(change.topic) {
             replica.set_origin(origin(image, topic, change.index));
-        }
-        if change.after.recovering {
-            replica.set_reports_end(image.notes_lost_ends());
         }
         let transition = replica.apply(&change.after);
         match change.after.leader {

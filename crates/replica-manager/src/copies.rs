@@ -8,7 +8,6 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use milena_cluster::Cluster;
 use milena_cluster::liveness::node;
-use milena_levels::Ability;
 use milena_metadata::BrokerEpoch;
 use milena_peer::replica::CopyHolder;
 use milena_peer::replica::message::{EndsRequest, EndsResponse, Key, LogEnd, ReadRequest, ReadResponse};
@@ -33,7 +32,6 @@ const DIGEST_BYTES: usize = 16 << 20;
 pub struct CopyService {
     /// This broker's replicas.
     pub partitions: Arc<Partitions>,
-    /// Its data directories.
     pub data_dirs: Arc<DataDirs>,
     /// The broker epoch of this process.
     pub epoch: BrokerEpoch,
@@ -80,7 +78,7 @@ impl CopyHolder for CopyService {
     }
 }
 
-/// The offsets from log start to log end, for those of the partitions whose leader answers. It needs level 10.
+/// The offsets from log start to log end, for those of the partitions whose leader answers.
 pub async fn held_by_leaders(
     cluster: &Cluster,
     partitions: &Arc<Partitions>,
@@ -114,8 +112,7 @@ pub async fn checkpoint_followers(
     timeout: Duration,
 ) -> BTreeSet<PartitionKey> {
     let (image, mut followed) = (Arc::clone(&cluster.view.image()), BTreeMap::<_, Vec<_>>::new());
-    let Some(peers) = cluster.members.peers.as_ref().filter(|_| image.level().allows(Ability::SelfRepair))
-    else {
+    let Some(peers) = cluster.members.peers.as_ref() else {
         return BTreeSet::new();
     };
     for key in led {

@@ -16,7 +16,7 @@ use std::sync::{Arc, Mutex, OnceLock};
 
 use bytes::Bytes;
 use milena_disk::Health;
-use milena_levels::{Ability, Level};
+use milena_levels::Level;
 use milena_log::fs::{FileSystem, RealFs, WatchedFs};
 use milena_log::{
     Checkpoint, CheckpointEntry, Error, LastRun, LastShutdown, LogDir, MetaProperties, Reason, Storage,
@@ -74,7 +74,8 @@ impl DataDir {
         Self::open_among(root, &[], open_files)
     }
 
-    /// The same for one of the directories `all`. Its journal may have records of a log that was moved to another one.
+    /// As [`Self::open`], for one of the directories `all`. Its journal may have records of a log that was moved to
+    /// another one.
     pub fn open_among(root: &Path, all: &[&Path], open_files: usize) -> Result<Self, Error> {
         Self::open_on(RealFs, root, all, open_files)
     }
@@ -203,14 +204,11 @@ impl DataDir {
     /// Notes at which level the cluster writes, if that is news.
     pub(crate) fn write_at(&self, level: Level) -> Result<(), Error> {
         let Some(meta) = self.meta()? else { return Ok(()) };
-        let newest = meta.level.max(level);
         if meta.level < level {
             self.root.write_meta_properties(&MetaProperties { level, ..meta })?;
         }
-        if newest.allows(Ability::SelfRepair) {
-            self.storage.keep_summaries();
-        }
-        self.allows_journal.store(newest >= Level::JOURNALS, Ordering::Relaxed);
+        self.storage.keep_summaries();
+        self.allows_journal.store(true, Ordering::Relaxed);
         Ok(())
     }
 
@@ -244,7 +242,6 @@ impl DataDir {
         self.root.first_users()
     }
 
-    /// Forgets them.
     pub fn forget_first_users(&self) -> Result<(), Error> {
         self.root.write_first_users(None)
     }
@@ -292,6 +289,13 @@ impl DataDir {
     pub(crate) fn mark_clean(&self, broker_epoch: i64) -> Result<(), Error> {
         self.note_unrecovered()?;
         self.root.mark_clean(broker_epoch)
+    }
+
+    /// See [`LogDir::undo_begin`].
+    pub fn undo_opening(&self) {
+        if let Err(error) = self.root.undo_begin(&self.last_run) {
+            warn!(%error, "the next start will not know that the last run ended cleanly");
+        }
     }
 
     /// See [`Storage::limit_cold_reads`].

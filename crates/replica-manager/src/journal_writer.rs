@@ -28,7 +28,6 @@ struct Queue {
 
 /// What a journal has done since the start.
 #[derive(Debug, Clone, Copy, Default)]
-#[non_exhaustive]
 pub struct JournalCounts {
     /// Writes, each with its sync.
     pub syncs: u64,

@@ -18,7 +18,6 @@ mod leader;
 mod local_retention;
 mod markers;
 mod messages;
-mod on_damage;
 mod open;
 mod promotion;
 mod read;
@@ -45,8 +44,6 @@ pub use from_metadata::{leadership, lives, origin};
 pub use leader::{Follower, PositionResult};
 pub use markers::MarkerRefusal;
 pub use messages::{Outcome, Position, Refusal, Response};
-#[allow(deprecated)]
-pub use on_damage::OnDamage;
 pub use open::{Checkpointed, RecoveredLog, keep_tier, kept, log_config, owner_of, step_while_open};
 pub use promotion::AbortedCopy;
 pub use read::{

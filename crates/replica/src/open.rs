@@ -5,7 +5,6 @@ use std::sync::Arc;
 
 use milena_bug_switches::{Bug, is_on};
 use milena_config::TopicConfig;
-use milena_levels::Ability;
 use milena_log::recovery::{Flaw, Others, Owner, Policy, Refusal, Standing, Step, decide};
 use milena_log::{Error, LastRun, LastShutdown, Log, LogConfig, OpenOptions, ReplayEvent, Storage, TopicId};
 use milena_metadata::decide::brokers::Kept;
@@ -25,9 +24,7 @@ const CLIENT_RETRY_MS: i64 = 300_000;
 /// A log with the state that was rebuilt from it.
 #[derive(Debug)]
 pub struct RecoveredLog {
-    /// The log.
     pub log: Log,
-    /// Its idempotent producers.
     pub producers: Producers,
     /// The high watermark of the checkpoint.
     pub high_watermark: Offset,
@@ -108,10 +105,6 @@ pub fn owner_of(setting: &str, me: BrokerId, partition: &Partition, image: &Imag
     let is_compared =
         || !partition.elr.contains(&me) && longest_log::candidates(image, partition).contains(&me);
     match (standing(me, partition), policy(setting)) {
-        // Below that level, other brokers may not serve repairs.
-        (Standing::Eligible, Policy::Refetch) if !image.level().allows(Ability::SelfRepair) => {
-            Owner::of(Standing::Eligible, Policy::Refuse)
-        }
         (Standing::Eligible, policy) if is_compared() => Owner::of(Standing::Compared, policy),
         (standing, policy) => Owner::of(standing, policy),
     }

@@ -39,7 +39,7 @@ impl RecentMemory {
     }
 
     fn take(&self, bytes: usize) -> bool {
-        self.used.fetch_update(Relaxed, Relaxed, |it| Some(it + bytes).filter(|it| *it <= self.limit)).is_ok()
+        self.used.try_update(Relaxed, Relaxed, |it| Some(it + bytes).filter(|it| *it <= self.limit)).is_ok()
     }
 }
 

@@ -23,11 +23,6 @@ impl Replica {
         self.lead(crate::leadership(partition), now)
     }
 
-    /// See [`milena_partition::ReplicaState::set_reports_end`].
-    pub fn set_reports_end(&mut self, reports_end: bool) {
-        self.state.set_reports_end(reports_end);
-    }
-
     /// Applies a newer leader, epoch and ISR.
     pub fn lead(&mut self, leadership: Leadership, now: Now) -> Transition {
         self.note_flush();

@@ -15,7 +15,6 @@ pub const CLIENT_ID: &str = "milena-restore";
 pub struct MergeQuery {
     /// The id of the deleted topic.
     pub deleted: String,
-    /// The id of its namesake.
     pub namesake: String,
     /// The step.
     pub request: MergeRequest,
@@ -24,7 +23,6 @@ pub struct MergeQuery {
 /// What a broker is asked to do.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-#[non_exhaustive]
 pub enum MergeRequest {
     /// The leader of each partition of the deleted topic, or -1. Fails if the topics could not change places.
     Leaders,
@@ -47,8 +45,7 @@ pub enum MergeRequest {
         lease_ms: u64,
     },
     /// Deletes the namesake and restores the topic, if all of these holds are still in force. Answers whether they were.
-    Exchange(Vec<HeldPartition>),
-    /// The same, with the log start offsets of the deleted topic, for the groups that have no offset there. Level 14.
+    /// The numbers are the log start offsets of the deleted topic, for the groups that have no offset there.
     ExchangeWithStarts(Vec<HeldPartition>, Vec<i64>),
 }
 
@@ -70,7 +67,6 @@ pub struct HeldPartition {
 /// A connected client that has used a namesake.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct NamesakeClient {
-    /// Its client id.
     pub id: String,
     /// Its address.
     pub host: String,

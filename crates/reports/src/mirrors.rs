@@ -24,7 +24,6 @@ pub enum MirrorRequest {
 /// A change of a mirror. `topics` are names in which `*` stands for any text; without any it is about the whole mirror.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-#[allow(missing_docs, reason = "the variants explain their fields")]
 pub enum MirrorChange {
     /// Gives it other addresses and credentials of the same source, or another rate limit.
     Update { source: Option<MirrorSource>, bytes_per_second: Option<u64> },
@@ -51,7 +50,6 @@ pub enum MirrorChange {
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Failback {
-    /// The mirror.
     pub mirror: NewMirror,
     /// Names and ids of the topics that may be deleted. The client has compared them with the source's.
     pub replaced: BTreeMap<String, [u8; 16]>,
@@ -86,9 +84,7 @@ impl fmt::Debug for MirrorSource {
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct NewMirror {
-    /// Its name.
     pub name: String,
-    /// Its source.
     pub source: MirrorSource,
     /// The topics to copy; all if it is empty.
     pub topics: Vec<String>,
@@ -116,7 +112,6 @@ pub struct NewMirror {
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct MirrorCheck {
-    /// The source's cluster id.
     pub source_cluster_id: String,
     /// The number of its brokers.
     pub brokers: usize,
@@ -144,11 +139,9 @@ pub struct MirrorCheck {
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct MirrorStatus {
-    /// Its name.
     pub name: String,
     /// Addresses of the source.
     pub bootstrap: String,
-    /// The source's cluster id.
     pub source_cluster_id: String,
     /// The state in which a new topic of the source begins; none is added once it is `promoted`.
     pub state: String,
@@ -202,7 +195,6 @@ pub struct Supervision {
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct TopicStatus {
-    /// Its name.
     pub name: String,
     /// `mirroring`, `paused`, `failed`, `promoting`, `promoted`, or `deleted` if it was deleted here.
     pub state: String,
@@ -254,11 +246,9 @@ pub struct MirrorProgress {
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct PartitionProgress {
-    /// Its topic.
     pub topic: String,
     /// Its number.
     pub index: i32,
-    /// The leader's epoch.
     pub leader_epoch: i32,
     /// Whether it accepts producers.
     pub is_promoted: bool,

@@ -10,7 +10,6 @@ pub const STALLED_MS: u64 = 5_000;
 /// The work that waits on one broker, each with the time since it last advanced.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct ProgressReport {
     /// The Raft groups whose leaders have entries that this broker has not applied.
     pub groups_ms: Vec<(String, u64)>,
@@ -22,7 +21,6 @@ pub struct ProgressReport {
 
 /// Work that has stalled.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Stall {
     /// A sentence without a full stop.
     pub problem: String,

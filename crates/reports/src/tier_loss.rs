@@ -7,7 +7,6 @@ use serde::{Deserialize, Serialize};
 /// A query in place of a [`crate::ReportQuery`].
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-#[non_exhaustive]
 pub enum TierLossRequest {
     /// Answered with a [`TierCopy`] for each partition that has uploaded records.
     TierCopies,
@@ -20,7 +19,6 @@ pub enum TierLossRequest {
 /// What one broker can read of a partition, from its disk and its store.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct TierCopy {
     /// The topic's folder in the store.
     pub folder: String,
@@ -30,7 +28,6 @@ pub struct TierCopy {
     pub name: String,
     /// The broker; `None` if its disk must not be relied on, because it has no replica that is in sync.
     pub broker: Option<i32>,
-    /// The partition's leader.
     pub leader: Option<i32>,
     /// The brokers with a replica.
     pub replicas: Vec<i32>,

@@ -5,7 +5,6 @@ use serde::{Deserialize, Serialize};
 /// What keeps a broker from checking tokens, or from enforcing ACLs for their groups.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct TokenReport {
     /// A phrase for each listener whose keys cannot be read.
     pub key_faults: Vec<String>,

@@ -5,7 +5,6 @@ use serde::{Deserialize, Serialize};
 /// The queries of this file.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-#[non_exhaustive]
 pub enum UsageQuery {
     /// A [`UsageReport`].
     Usage,
@@ -16,7 +15,6 @@ pub enum UsageQuery {
 /// The users of one broker.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct UsageReport {
     /// The time that [`UserUsage::recent`] covers, up to now.
     pub seconds: f64,
@@ -37,11 +35,9 @@ pub struct UsageReport {
 /// One user on one broker.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct UserUsage {
     /// Its name or address.
     pub user: String,
-    /// Its open connections.
     pub connections: u64,
     /// Since the broker's start.
     pub total: UserCounts,
@@ -51,16 +47,12 @@ pub struct UserUsage {
     pub last_error: Option<String>,
     /// New producer ids; the example is a client id.
     pub producer_ids: Creations,
-    /// New groups.
     pub groups: Creations,
-    /// New topics.
     pub topics: Creations,
 }
 
-/// Counters of a user.
 #[derive(Debug, Clone, Copy, Default, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct UserCounts {
     /// Answered requests.
     pub requests: u64,
@@ -91,7 +83,6 @@ impl UserCounts {
 /// How many producer ids, groups or topics a user has created.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct Creations {
     /// Since the broker's start.
     pub total: u64,
@@ -104,9 +95,7 @@ pub struct Creations {
 /// A user, prefix or topic that has exceeded a budget.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct ExcessReport {
-    /// The name of the setting.
     pub setting: String,
     /// The user, prefix or topic.
     pub subject: String,
@@ -119,9 +108,7 @@ pub struct ExcessReport {
 /// The logs of one topic on a broker.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct TopicSize {
-    /// Its name.
     pub topic: String,
     /// Their size.
     pub bytes: u64,
@@ -134,7 +121,6 @@ pub struct TopicSize {
 /// The users that have written or read the records of a topic on one broker.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct TopicUsers {
     /// The list is complete from this time on, in milliseconds since 1970.
     pub since_ms: i64,
@@ -145,11 +131,9 @@ pub struct TopicUsers {
 /// When a user has last used a topic, in milliseconds since 1970. The times may be a second early.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct TopicUser {
     /// Its name or address.
     pub user: String,
-    /// Its last write.
     pub last_write_ms: Option<i64>,
     /// Its last read of records.
     pub last_read_ms: Option<i64>,

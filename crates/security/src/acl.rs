@@ -18,7 +18,6 @@ pub const CLUSTER_NAME: &str = "kafka-cluster";
 /// The resources that an entry applies to.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ResourcePattern {
-    /// Kind of the resources.
     pub kind: ResourceType,
     /// How `name` is meant.
     pub pattern: PatternType,
@@ -43,7 +42,6 @@ pub struct Acl {
 
 /// The fields of an entry as requests and records carry them.
 #[derive(Debug, Clone, Copy)]
-#[allow(missing_docs, reason = "the names are those of the protocol")]
 pub struct AclFields<'a> {
     pub resource_type: i8,
     pub resource_name: &'a str,
@@ -56,7 +54,6 @@ pub struct AclFields<'a> {
 
 /// Why an entry is refused, in Kafka's words. The code for clients is INVALID_REQUEST.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
-#[allow(missing_docs, reason = "each variant's text says what it means")]
 pub enum InvalidAcl {
     #[error("The only valid name for the CLUSTER resource is {CLUSTER_NAME}")]
     ClusterName,
@@ -159,7 +156,6 @@ impl fmt::Display for Acl {
 
 /// Why a new entry cannot have a host, in Kafka's words. The code for clients is INVALID_REQUEST.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
-#[allow(missing_docs, reason = "each variant's text says what it means")]
 pub enum InvalidHost {
     #[error("Host pattern cannot be null or empty")]
     Empty,

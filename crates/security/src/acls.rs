@@ -17,7 +17,6 @@ pub struct Acls {
     /// How many entries have a pattern: one map for each kind of resource and type of pattern, by name.
     patterns: [OrdMap<Arc<str>, usize>; ResourceType::ALL.len() * PatternType::ALL.len()],
     matches_ranges: bool,
-    denies_subgroups: bool,
 }
 
 /// The index of the map for these patterns.
@@ -38,17 +37,10 @@ impl Acls {
         self.matches_ranges = is_on;
     }
 
-    /// Sets whether a DENY for `Group:/a` also applies to the members of `/a/b`, which is off at first. All brokers of a
-    /// cluster must agree on it.
-    pub fn deny_subgroups(&mut self, is_on: bool) {
-        self.denies_subgroups = is_on;
-    }
-
     /// The parents of a group whose DENY entries apply to its members: `/a` and `/a/b` for `/a/b/c`, each also with a slash
     /// at its end.
-    pub fn denying_parents<'g>(&self, group: &'g str) -> impl Iterator<Item = &'g str> + use<'g> {
-        let path = if self.denies_subgroups { group } else { "" };
-        path.match_indices('/').flat_map(move |(at, _)| [&path[..at], &path[..=at]])
+    pub fn denying_parents(group: &str) -> impl Iterator<Item = &str> {
+        group.match_indices('/').flat_map(move |(at, _)| [&group[..at], &group[..=at]])
     }
 
     /// Number of entries.

@@ -15,7 +15,6 @@ pub struct AddressRange {
 
 /// Why a text is no range of addresses.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
-#[allow(missing_docs, reason = "each variant's text says what it means")]
 pub enum InvalidRange {
     #[error("expected an IP address and a prefix length, such as 10.0.0.0/8 or 2001:db8::/32")]
     Address,

@@ -163,7 +163,7 @@ fn entries<'a>(acls: &'a Acls, client: &Client) -> impl Iterator<Item = Entries<
 /// groups if its own are not known.
 fn only_denying<'a>(acls: &'a Acls, client: &Client) -> impl Iterator<Item = Entries<'a>> {
     let groups = client.principal.groups().unwrap_or_default();
-    let parents = groups.iter().flat_map(|it| acls.denying_parents(it.as_str())).map(|it| acls.of(it));
+    let parents = groups.iter().flat_map(|it| Acls::denying_parents(it.as_str())).map(|it| acls.of(it));
     parents.chain(client.principal.has_unknown_groups().then(|| acls.of_groups()).into_iter().flatten())
 }
 

@@ -23,7 +23,6 @@ pub struct MappingRules(Vec<Rule>);
 
 /// A rule that cannot be used.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
-#[allow(missing_docs, reason = "each variant's text says what it means")]
 pub enum InvalidRule {
     #[error("invalid rule `{rule}`: a rule is DEFAULT or RULE:pattern/replacement/ with L or U at its end")]
     Form { rule: String },

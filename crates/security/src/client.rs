@@ -9,7 +9,6 @@ use crate::{Secret, TokenExtension, oauth, plain};
 
 /// A server's answer that ends the login, because the server may not be what it claims to be.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
-#[allow(missing_docs, reason = "each variant's text says what it means")]
 pub enum ServerFault {
     #[error("the server's SASL token is malformed")]
     Malformed,

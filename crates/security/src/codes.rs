@@ -13,7 +13,6 @@ use thiserror::Error;
 pub struct UnknownName {
     /// What was to be named, such as `Operation`.
     pub what: &'static str,
-    /// The unknown name.
     pub name: String,
 }
 
@@ -22,7 +21,6 @@ macro_rules! codes {
         $(#[$doc])*
         #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
         #[repr(i8)]
-        #[allow(missing_docs, reason = "the names are Kafka's")]
         pub enum $type {
             $($(#[$of])* $variant = $code,)*
         }

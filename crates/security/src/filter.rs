@@ -7,7 +7,6 @@ use crate::{Acl, Operation, PatternType, Permission, ResourceType, WILDCARD};
 /// Selects entries; a field that is `None` matches all. The default selects every entry.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct AclFilter {
-    /// Kind of the resource.
     pub kind: Option<ResourceType>,
     /// Name of the resource; `pattern` says how it is compared.
     pub name: Option<String>,
@@ -17,7 +16,6 @@ pub struct AclFilter {
     pub principal: Option<String>,
     /// The host as the entry names it.
     pub host: Option<String>,
-    /// The operation.
     pub operation: Option<Operation>,
     /// Whether the entry allows or denies.
     pub permission: Option<Permission>,
@@ -37,7 +35,6 @@ pub enum PatternFilter {
 
 /// The fields of a filter as requests carry them.
 #[derive(Debug, Clone, Copy)]
-#[allow(missing_docs, reason = "the names are those of the protocol")]
 pub struct FilterFields<'a> {
     pub resource_type: i8,
     pub resource_name: Option<&'a str>,
@@ -63,7 +60,6 @@ impl FilterFields<'static> {
 
 /// A filter with a code that this release does not know. The code for clients is INVALID_REQUEST.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
-#[allow(missing_docs, reason = "each variant's text says what it means")]
 pub enum InvalidFilter {
     #[error("Unknown patternFilter.")]
     Pattern,

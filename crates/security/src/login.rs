@@ -77,7 +77,7 @@ pub trait Accounts {
         Err(TokenFault::NotExpected)
     }
 
-    /// The same with the user's groups: the principal, and when the token expires.
+    /// As [`Self::token_user`], with the user's groups: the principal, and when the token expires.
     fn token_principal(&self, token: &str) -> Result<(Principal, u64), TokenFault> {
         self.token_user(token).map(|user| (Principal::user(&user.name), user.ends_ms))
     }
@@ -133,7 +133,6 @@ pub struct Refusal {
 
 /// Why a login has failed.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
-#[allow(missing_docs, reason = "each variant's text says what it means")]
 pub enum Reason {
     #[error("the token is malformed")]
     Malformed,
@@ -316,7 +315,6 @@ impl Login {
         self.credential.as_ref()
     }
 
-    /// The mechanism.
     pub fn mechanism(&self) -> Mechanism {
         self.mechanism
     }

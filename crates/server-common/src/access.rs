@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use milena_config::BrokerConfig;
-use milena_levels::Level;
 use milena_metadata::{Image, PublicTopicId};
 use milena_security::{Acl, Authorizer, Client, Operation, Principal, ResourceType, ScramHash, super_users};
 use milena_wire::{Text, Uuid};
@@ -79,13 +78,14 @@ impl Access {
         }
     }
 
-    /// The same for a broker with these listeners for tokens, each with whether it reads their groups.
+    /// As [`Self::without_rules`], for a broker with these listeners for tokens, each with whether it reads their
+    /// groups.
     #[must_use]
     pub fn with_token_listeners(self, token_listeners: Vec<(String, bool)>) -> Self {
         Self { token_listeners, ..self }
     }
 
-    /// The same for a broker that puts these texts before the names of a provider's users.
+    /// As [`Self::with_token_listeners`], for a broker that puts these texts before the names of a provider's users.
     #[must_use]
     pub fn with_token_prefixes(self, token_prefixes: Vec<String>) -> Self {
         Self { token_prefixes, ..self }
@@ -109,7 +109,8 @@ impl Access {
         if may_have_groups { owner.in_unknown_groups() } else { owner }
     }
 
-    /// The same for the token with this id. If a provider's user has created it, the owner's password does not count.
+    /// As [`Self::delegate_of`], for the token with this id. If a provider's user has created it, the owner's password
+    /// does not count.
     pub fn delegate_by(&self, id: &str, owner: Principal) -> Principal {
         let is_local =
             self.view.image().delegation_token(id).is_some_and(|it| !it.requester.has_unknown_groups());
@@ -120,11 +121,13 @@ impl Access {
     pub fn ignores_groups(&self) -> Option<String> {
         let setting = "set milena.oauthbearer.groups.claim";
         match self.token_listeners.iter().find(|it| !it.1) {
-            Some((listener, _)) => Some(format!("listener {listener} does not read the groups of tokens; {setting}")),
-            None if !self.reads_groups() => Some(format!("no client has groups; accept OAUTHBEARER and {setting}")),
-            None => (self.view.image().level() < Level::TEAMS).then(|| {
-                "the cluster may still have nodes that know no groups; run `milena cluster upgrade finalize`".to_owned()
-            }),
+            Some((listener, _)) => {
+                Some(format!("listener {listener} does not read the groups of tokens; {setting}"))
+            }
+            None if !self.reads_groups() => {
+                Some(format!("no client has groups; accept OAUTHBEARER and {setting}"))
+            }
+            None => None,
         }
     }
 
@@ -170,7 +173,7 @@ impl Access {
         !self.has_rules() || self.decide(&self.view.image(), client, action)
     }
 
-    /// The same for a request at the HTTP port, by the lists in `image`.
+    /// As [`Self::may`], for a request at the HTTP port, by the lists in `image`.
     pub fn may_by(
         &self,
         image: &Image,
@@ -201,7 +204,7 @@ impl Access {
         !self.has_rules() || self.shows_by(&self.view.image(), client, operation, kind, name)
     }
 
-    /// The same by the lists in `image`.
+    /// As [`Self::shows`], by the lists in `image`.
     pub fn shows_by(
         &self,
         image: &Image,

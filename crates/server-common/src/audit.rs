@@ -11,7 +11,7 @@ use milena_reports::AUDIT_LOG as TARGET;
 use milena_security::{Client, Operation, ResourceType, Rule};
 use tracing::{debug, info};
 
-pub use acts::{Act, Actor, Change, Line, RegistryChange};
+pub use acts::{Act, Actor, Line};
 
 /// Time in which equal denials are one line: a client that retries must not fill the disk.
 const INTERVAL: Duration = Duration::from_secs(10);

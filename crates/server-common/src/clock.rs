@@ -37,7 +37,6 @@ pub fn unix_ms_for_ages() -> i64 {
 
 /// The time for deletion by age, and the jump of the clock that it leaves out.
 #[derive(Debug, Clone, Copy)]
-#[non_exhaustive]
 pub struct AgeClock {
     /// See [`unix_ms_for_ages`].
     pub now_ms: i64,
@@ -79,7 +78,8 @@ fn since_boot_ms() -> i64 {
 /// correct the clock before records are deleted.
 const MAX_JUMP_MS: i64 = 24 * 60 * 60 * 1_000;
 
-/// The same for a jump that no other clock confirms. It is delayed by its own length, at most by [`MAX_JUMP_MS`].
+/// As [`MAX_JUMP_MS`], for a jump that no other clock confirms. It is delayed by its own length, at most by
+/// [`MAX_JUMP_MS`].
 const MAX_OWN_JUMP_MS: i64 = 60_000;
 
 /// Agreeing clocks confirm that a node was off for less than this. They may share a wrong source, so they confirm no more.

@@ -57,10 +57,10 @@ pub fn recent(budgets: &Budgets) -> Vec<ExcessReport> {
     let all = EXCESSES.lock().unwrap();
     let lines = all.values().flat_map(|it| it.lines.values());
     let lines = lines.filter(|(it, at)| at.elapsed() < KEPT && budgets.has(it.budget));
-    Vec::from_iter(lines.map(|(it, _)| {
-        let mut report = ExcessReport::default();
-        (report.setting, report.subject) = (it.budget.setting().to_owned(), it.subject.clone());
-        (report.message, report.is_refused) = (it.message.clone(), it.is_refused);
-        report
+    Vec::from_iter(lines.map(|(it, _)| ExcessReport {
+        setting: it.budget.setting().to_owned(),
+        subject: it.subject.clone(),
+        message: it.message.clone(),
+        is_refused: it.is_refused,
     }))
 }

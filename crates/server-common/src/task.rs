@@ -20,7 +20,7 @@ pub async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'stat
     blocking_on(&Handle::current(), work).await
 }
 
-/// The same on a thread of another runtime.
+/// As [`blocking`], on a thread of another runtime.
 pub async fn blocking_on<T: Send + 'static>(
     runtime: &Handle,
     work: impl FnOnce() -> T + Send + 'static,
@@ -35,18 +35,6 @@ pub async fn blocking_on<T: Send + 'static>(
 pub fn cores() -> usize {
     static CORES: std::sync::OnceLock<usize> = std::sync::OnceLock::new();
     *CORES.get_or_init(|| std::thread::available_parallelism().map_or(2, usize::from))
-}
-
-/// A task for work that ends by itself.
-#[deprecated = "its panic goes unnoticed: use `critical`"]
-pub fn of(work: impl Future<Output = ()> + Send + 'static) -> Task {
-    Box::pin(work)
-}
-
-/// A task that drops `work` when `stop` is cancelled.
-#[deprecated = "its panic goes unnoticed: use `critical_until`"]
-pub fn until(stop: &CancellationToken, work: impl Future<Output = ()> + Send + 'static) -> Task {
-    cancellable(stop.clone(), Box::pin(work))
 }
 
 fn cancellable(stop: CancellationToken, work: Task) -> Task {

@@ -36,11 +36,8 @@ pub struct View {
 /// Summary of a topic for request handlers.
 #[derive(Debug, Clone)]
 pub struct TopicSummary {
-    /// Topic name.
     pub name: String,
-    /// Topic id.
     pub id: Uuid,
-    /// Number of partitions.
     pub partitions: i32,
 }
 
@@ -107,7 +104,6 @@ impl View {
         self.image().topic(name).map(TopicSummary::of)
     }
 
-    /// A topic by id.
     pub fn topic_by_id(&self, id: Uuid) -> Option<TopicSummary> {
         self.image().topic_by_id(id).map(TopicSummary::of)
     }
@@ -115,12 +111,6 @@ impl View {
     /// The topic that a request means by this id.
     pub fn public_topic(&self, id: PublicTopicId) -> Option<TopicSummary> {
         self.image().public_topic(id).map(TopicSummary::of)
-    }
-
-    /// The topic that a request means by this id.
-    #[deprecated = "use `public_topic`"]
-    pub fn topic_by_public_id(&self, id: Uuid) -> Option<TopicSummary> {
-        self.public_topic(PublicTopicId(id))
     }
 
     /// The address of a broker for clients of a listener, if the broker is not fenced.

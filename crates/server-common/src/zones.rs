@@ -48,7 +48,6 @@ impl ZoneRanges {
 
 /// The bytes of record batches between this broker and one zone.
 #[derive(Debug, Default)]
-#[non_exhaustive]
 pub struct ZoneBytes {
     /// From its producers.
     pub produced: Counter,

@@ -183,7 +183,6 @@ impl SharePartition {
             self.change(|window| {
                 if self.rules_index.fetch_max(settings.index, Ordering::Relaxed) < settings.index {
                     window.set_rules(settings.rules);
-                    window.allow_stored_locks(settings.stores_locks());
                 }
             });
         }

@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use milena_config::{BrokerConfig, GroupConfig};
-use milena_levels::Ability;
 use milena_metadata::{Image, Resource};
 use milena_share::{Limits, QueueRules};
 
@@ -15,7 +14,6 @@ pub struct ShareSettings {
     /// The index of the metadata that has these settings.
     pub(crate) index: u64,
     pub(crate) read_committed: bool,
-    may_store_locks: bool,
     /// Longest wait of an acknowledgement until it is stored.
     pub write_timeout: Duration,
     /// `group.share.max.share.sessions`.
@@ -26,7 +24,7 @@ pub struct ShareSettings {
 impl ShareSettings {
     /// Whether the group's locks outlast a leader.
     pub fn stores_locks(&self) -> bool {
-        self.rules.is_ordered && self.may_store_locks
+        self.rules.is_ordered
     }
 
     pub(crate) fn of(group: &str, image: &Image, broker: &BrokerConfig) -> Self {
@@ -47,7 +45,6 @@ impl ShareSettings {
                 max_pause_ms: config.share_redelivery_backoff_max_ms().into(),
             },
             index: image.index(),
-            may_store_locks: image.level().allows(Ability::ShareLocks),
             read_committed: config.share_isolation_level() == "read_committed",
             write_timeout: Duration::from_millis(broker.share_coordinator_write_timeout_ms() as u64),
             max_sessions: broker.group_share_max_share_sessions() as usize,

@@ -18,7 +18,7 @@ const TICKS_PER_REVIEW: u64 = 10;
 const IDLE_MS: u64 = 10 * 60 * 1_000;
 
 pub(crate) async fn run(shares: &Shares) {
-    for tick in 0_u64.. {
+    for tick in 0..u64::MAX {
         let partitions = shares.all();
         if partitions.is_empty() {
             shares.has_loaded.notified().await;

@@ -18,7 +18,6 @@ use crate::{Fault, Options, Plan, Report};
 
 /// The acts of a run, and what they led to.
 #[derive(Debug, Clone, Copy, Default)]
-#[non_exhaustive]
 pub struct Acts {
     /// How often a follower refused to truncate.
     pub refusals: u64,

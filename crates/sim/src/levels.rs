@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use milena_config::BrokerConfig;
-use milena_levels::{Ability, FEATURE, Level};
+use milena_levels::{FEATURE, Level};
 use milena_metadata::decide::brokers::{self, Kept, Registration};
 use milena_metadata::decide::features::{FeatureUpdate, UpgradeType, update};
 use milena_metadata::decide::upgrade::{Member, ReleaseReport, due};
@@ -25,7 +25,6 @@ use milena_wire::Uuid;
 use crate::promise::broken_promise;
 use crate::random::Random;
 
-/// Steps of a run.
 pub const STEPS: u64 = 450;
 
 const NODES: usize = 5;
@@ -52,7 +51,6 @@ pub struct Ran {
 /// What an older release does with an entry that it cannot read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Unreadable {
-    /// The node stops.
     Stops,
     /// The node passes over it, as the first release did.
     IsSkipped,
@@ -102,7 +100,7 @@ impl Node {
             Record::FeatureSet(FeatureSet { name, level }) if name == FEATURE => {
                 Level::of_feature(*level) <= self.newest
             }
-            record => !is_new(record) || self.newest.allows(Ability::MarkedDirectories),
+            record => !is_new(record) || self.newest > Level::FIRST,
         })
     }
 
@@ -245,8 +243,7 @@ impl World {
         if !self.leads(node) {
             return;
         }
-        let is_new =
-            self.image(node).level().allows(Ability::MarkedDirectories) && self.random.per_mille(500);
+        let is_new = self.image(node).level() > Level::FIRST && self.random.per_mille(500);
         let name = if is_new { NEW_KIND } else { "num.partitions" };
         self.ran.new_entries += usize::from(is_new);
         let value = Some(self.now.to_string());

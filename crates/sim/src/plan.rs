@@ -6,7 +6,6 @@ use crate::random::Random;
 /// All random choices made before the simulation starts.
 #[derive(Debug, Clone)]
 pub struct Plan {
-    /// The seed of this plan.
     pub seed: u64,
     /// Brokers; all vote.
     pub nodes: usize,
@@ -14,7 +13,6 @@ pub struct Plan {
     pub partitions: usize,
     /// `min.insync.replicas` at first.
     pub min_isr: i32,
-    /// Producers.
     pub producers: usize,
     /// Microseconds between two ticks of a producer.
     pub producer_pace_us: u64,
@@ -30,7 +28,6 @@ pub struct Plan {
     pub slow_read_per_mille: u64,
     /// Share of broker ticks that flush a log, per mille.
     pub flush_per_mille: u64,
-    /// `segment.ms`.
     pub segment_ms: i64,
     /// Whether `flush.messages` is 1.
     pub flushes_each_batch: bool,
@@ -46,7 +43,6 @@ pub struct Plan {
 
 /// One thing that goes wrong, or that an operator does. Times are in milliseconds.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[allow(missing_docs, reason = "the fields say what they are")]
 pub enum Fault {
     /// The process dies; what it had written is there when it starts again.
     Kill { node: usize, down_ms: u64 },

@@ -29,7 +29,6 @@ use crate::second_mode::Taken;
 /// Id of the one topic.
 pub(crate) const TOPIC: Uuid = Uuid([7; 16]);
 
-/// Its name.
 pub(crate) const TOPIC_NAME: &str = "orders";
 
 /// How long the cluster may take to recover when nothing fails any more, in microseconds.
@@ -112,7 +111,7 @@ fn consensus(seed: u64, mode: Mode, nodes: &[Node]) -> Option<Box<dyn Consensus<
 /// A cluster that is up: every broker registered by the first entry, the topic created by the same.
 fn genesis(plan: &Plan) -> Command {
     let image = Image::default();
-    let mut records = features::format(&image, "sim", Some(Level::NEWEST)).records;
+    let mut records = features::format(&image, "sim", Level::NEWEST).records;
     for node in 0..plan.nodes {
         records.push(Record::BrokerRegistered(Broker {
             id: BrokerId(node as i32),

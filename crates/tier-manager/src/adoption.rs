@@ -64,7 +64,7 @@ impl TierManager {
         }
         for id in ids {
             self.fence(id, own).await.map_err(|it| it.to_string())?;
-            self.change(&mut |image| Ok(tier_ownership::set_earlier(image, id, Some(true)))).await?;
+            self.change(&mut |_| Ok(tier_ownership::set_earlier(id, Some(true)))).await?;
         }
         info!(store_ids = named, event = "tier", "earlier store ids adopted");
         Ok(format!("this cluster now owns the objects below {named}"))
@@ -171,7 +171,7 @@ impl TierManager {
                 );
             }
             if all.len() == count && (is_adopted || !present.contains(&folder)) {
-                self.change(&mut |image| Ok(tier_ownership::set_earlier(image, id, None)))
+                self.change(&mut |_| Ok(tier_ownership::set_earlier(id, None)))
                     .await
                     .map_err(TierError::Unavailable)?;
             }

@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use milena_cluster::raft_status;
 use milena_config::TopicConfig;
-use milena_levels::Ability;
 use milena_metadata::decide::{Decision, tiers};
 use milena_metadata::records::TierFolderRemoved;
 use milena_metadata::{Image, Resource, Topic};
@@ -146,8 +145,7 @@ impl TierManager {
     /// Up to where each partition must be uploaded to have all that was written until now.
     async fn ends(&self, image: &Image) -> Vec<PartitionEnd> {
         let uploads = |it: &&Topic| {
-            image.level().allows(Ability::Transfers)
-                && tiers::may_upload(image, it.id)
+            tiers::may_upload(image, it.id)
                 && TopicConfig::resolve(
                     &image.overrides(&Resource::Topic(it.name.to_string())),
                     &self.cluster.settings(),

@@ -11,11 +11,11 @@ use futures_util::future::BoxFuture;
 use milena_disk::{Health, SpaceLevel};
 use milena_log::RecordTime;
 use milena_metadata::tier::TierPointer;
+use milena_object_store::{LimitedStore, Pace};
 use milena_replica::{FetchRefusal, FoundOffset, RemoteRange};
 use milena_replica_manager::data_dir::DataDir;
 use milena_replica_manager::replica::{ReadPattern, RemoteReader, Replica};
 use milena_server_common::settings::Settings;
-use milena_object_store::{LimitedStore, Pace};
 use milena_tier::owner::SUSPECTS;
 use milena_tier::{Answer, Content, FetchLimits, Part, PartKind, Parts, RemoteBatches, Sizes, TierError};
 use milena_wire::ErrorCode;
@@ -198,7 +198,7 @@ impl Downloads {
             let this = Arc::clone(self);
             spawn_blocking(move || this.on_disk.clear());
         }
-        let _ = self.list_bytes.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |it| Some(it - it / 8));
+        let _ = self.list_bytes.try_update(Ordering::Relaxed, Ordering::Relaxed, |it| Some(it - it / 8));
         let mut cache = self.cache();
         let (error, waiting) =
             (cache.tidy(Instant::now()), Vec::from_iter(cache.waiting().filter_map(Weak::upgrade)));

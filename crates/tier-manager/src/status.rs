@@ -4,11 +4,11 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use milena_metadata::decide::tiers;
 use milena_metadata::{Image, Topic};
+use milena_object_store::{Meter, OPERATIONS};
 use milena_replica::Replica;
 use milena_replica_manager::spare_space::SpareSpace;
 use milena_reports::tiers::{DeletedTopic, Requests, TierReport, TopicTier};
 use milena_server_common::clock;
-use milena_object_store::{Meter, OPERATIONS};
 use milena_tier::keys;
 
 use crate::TierManager;
@@ -98,7 +98,6 @@ impl TierManager {
                 return None;
             }
             None => "",
-            Some(_) if !tiers::may_upload(image, topic.id) => "mirrored",
             Some(config) if !config.uploads() => "read-only",
             Some(config) if config.remote_storage_enable() => "tiered",
             Some(_) => "backup",

@@ -3,10 +3,9 @@
 
 use futures_util::{StreamExt, TryStreamExt, stream};
 use milena_config::TopicConfig;
-use milena_levels::Ability;
 use milena_metadata::decide::{Decision, tier_ownership, tiers};
 use milena_metadata::tier::TierPointer;
-use milena_metadata::{Image, Resource, TooEarly};
+use milena_metadata::{Image, Resource};
 use milena_replica_manager::replica::RemoteReader;
 use milena_tier::successors::Successor;
 use milena_tier::{Store, TierError, keys};
@@ -114,12 +113,8 @@ impl TierManager {
         Ok(chosen)
     }
 
-    /// The store id, if the cluster has one and its level allows changes of ownership.
+    /// The store id, if the cluster has one .
     pub(crate) fn store_id_for_ownership(&self) -> Result<Uuid, String> {
-        let (needs, cluster) = (Ability::Transfers.level(), self.image().level());
-        if cluster < needs {
-            return Err(TooEarly { needs, cluster }.to_string());
-        }
         self.image().tiers().store_id().ok_or_else(|| "no topic has used the store yet".to_owned())
     }
 

@@ -8,15 +8,14 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use futures_util::FutureExt;
-use milena_levels::Ability;
+use milena_metadata::Image;
 use milena_metadata::decide::tiers::{self, TierCommit};
 use milena_metadata::tier::TierPointer;
-use milena_metadata::{Image, TooEarly};
+use milena_object_store::Pace;
 use milena_replica::{FetchRead, FetchRefusal, Fetched};
 use milena_replica_manager::replica::{RemoteReader, Replica};
 use milena_server_common::clock;
 use milena_server_common::task;
-use milena_object_store::Pace;
 use milena_tier::{
     Answer, Content, Leader, Part, Reservation, Round, RoundResult, Schedule, Sizes, TierError, Timing, Work,
 };
@@ -79,7 +78,7 @@ impl Limits {
         loop {
             let permit = Arc::clone(&self.requests).acquire_owned().await.ok()?;
             let fewer = |permits| (permits > most).then(|| permits - 1);
-            match self.permits.fetch_update(Ordering::Relaxed, Ordering::Relaxed, fewer) {
+            match self.permits.try_update(Ordering::Relaxed, Ordering::Relaxed, fewer) {
                 Ok(_) => permit.forget(),
                 Err(_) => return Some(permit),
             }
@@ -135,10 +134,6 @@ impl TierManager {
     async fn open_folders(&self, topics: &[Uuid]) -> Result<(), String> {
         if topics.is_empty() {
             return Ok(());
-        }
-        let (needs, cluster) = (Ability::TieredStorage.level(), self.image().level());
-        if cluster < needs {
-            return Err(TooEarly { needs, cluster }.to_string());
         }
         self.store_id().await?;
         self.change(&mut |image| {
@@ -281,7 +276,6 @@ impl Uploads {
         let free = if may_write { ROUNDS.saturating_sub(self.rounds.len()) } else { 0 };
         for (tenure, led, mut work) in due.into_iter().take(free) {
             work.may_be_copy = self.manager.image().tiers().ownership().claim.is_none();
-            work.notes_inherited = self.manager.image().level().allows(Ability::Transfers);
             (led.is_running, led.began_ms) = (true, timing.now_ms);
             let (manager, limits, replica) =
                 (Arc::clone(&self.manager), Arc::clone(&self.limits), Arc::clone(&led.replica));

@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use milena_config::{BrokerConfig, tables};
-use milena_levels::{Ability, Level};
 use milena_metadata::records::{FeatureSet, ProducerIdsAllocated};
 use milena_metadata::{Command, Image, Record, Resource};
 use milena_transfer::{Kind, Transfer};
@@ -23,7 +22,6 @@ const REFRESH_MS: i64 = 600_000;
 /// The defaults that a backup has below level 10.
 const DECISIVE: [&str; 3] = ["cleanup.policy", "retention.ms", "retention.bytes"];
 
-/// A backup.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Backup(pub(crate) stored::Backup);
 
@@ -58,7 +56,7 @@ impl Backup {
         records.push(ProducerIdsAllocated { next: image.next_producer_id() }.into());
         if image.acls().matches_ranges() && image.acls().iter().any(|acl| acl.host.is_range()) {
             // The level tells a restore that these ranges were in force.
-            let level = Ability::Kafka44.level().0;
+            let level = milena_metadata::records::ADDRESS_RANGES.0;
             records.push(FeatureSet { name: milena_levels::FEATURE.to_owned(), level }.into());
         }
         if !config.tier_backup_users() {
@@ -84,10 +82,10 @@ impl Backup {
             DECISIVE.contains(&&*it.name) || (it.name == "milena.tier.backup" && config.tier_backup())
         };
         let defaults = all.iter().filter(is_decisive).cloned().collect();
-        let details = image.level().allows(Ability::Transfers).then(|| stored::BackupDetails {
+        let details = Some(stored::BackupDetails {
             allows_everyone: config.allow_everyone_if_no_acl_found(),
             defaults: all,
-            denies_group: image.level() >= Level::TEAMS && image.acls().iter().any(|it| it.denies_group()),
+            denies_group: image.acls().iter().any(|it| it.denies_group()),
             ..Default::default()
         });
         let metadata = Command { decided_at: 0, records }.encode();
@@ -122,8 +120,8 @@ impl Backup {
         self.renew((store, store_id), &mut None, time_ms, random).await
     }
 
-    /// The same, unless `last` has the same content, is recent, and is still the newest in the store. It sets `last`
-    /// also if a deletion fails, or a store that refuses those would be filled with backups.
+    /// As [`Self::write`], unless `last` has the same content, is recent, and is still the newest in the store. It sets
+    /// `last` also if a deletion fails, or a store that refuses those would be filled with backups.
     pub async fn renew(
         &self,
         (store, store_id): (&dyn Store, Uuid),

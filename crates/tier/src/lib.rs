@@ -27,7 +27,7 @@ pub mod survey;
 #[cfg(test)]
 mod tests;
 
-#[allow(missing_docs, clippy::all, unused_qualifications)]
+#[allow(clippy::all, unused_qualifications)]
 mod stored {
     include!("generated/milena.tier.v1.rs");
 }

@@ -87,8 +87,6 @@ pub struct Work {
     /// Set this if no [claim](crate::claims) tells the cluster from a copy. Objects beside a newer manifest may then be the
     /// original's, and are not taken for orphans.
     pub may_be_copy: bool,
-    /// Set this if the cluster's level lets a manifest say where it continues that of another store id.
-    pub notes_inherited: bool,
     pub(crate) deleted_to_ms: i64,
 }
 
@@ -233,7 +231,6 @@ impl Schedule {
             sweeps,
             suspects: self.suspects.clone(),
             may_be_copy: false,
-            notes_inherited: false,
             deleted_to_ms: self.deleted_to_ms,
         })
     }

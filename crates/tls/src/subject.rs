@@ -49,7 +49,7 @@ fn text(value: &Any<'_>) -> Option<String> {
         }
         Tag::T61String => bytes.iter().map(|byte| char::from(*byte)).collect(),
         Tag::BmpString => {
-            let units = bytes.chunks_exact(2).map(|pair| u16::from_be_bytes([pair[0], pair[1]]));
+            let units = bytes.as_chunks().0.iter().copied().map(u16::from_be_bytes);
             char::decode_utf16(units).map(|it| it.unwrap_or(char::REPLACEMENT_CHARACTER)).collect()
         }
         _ => return None,

@@ -53,7 +53,7 @@ pub fn parse(text: &str) -> Result<Vec<Entry>, u64> {
     };
     // With a wrong separator the first line is a single cell. The error is that of the separator that gets furthest.
     let mut refused = 0;
-    for separator in [b',', b';', b'\t'] {
+    for separator in *b",;\t" {
         match with(separator) {
             Ok(entries) => return Ok(entries),
             Err(line) => refused = refused.max(line),

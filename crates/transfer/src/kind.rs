@@ -105,7 +105,7 @@ impl Kind {
             | ClusterFormatted(_)
             | ClusterSecretSet(_)
             | FeatureSet(_)
-            | ImportNoteSet(_)
+            | NoteSet(_)
             | ProducerIdsAllocated(_)
             | ProducerIdsMoved(_)
             | TierOwnershipSet(_)

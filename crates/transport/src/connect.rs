@@ -4,17 +4,10 @@ use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use tokio::net::{TcpStream, ToSocketAddrs, lookup_host};
+use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use crate::Stream;
-
-/// All addresses of a host and port, looked up on tokio's blocking pool.
-#[doc(hidden)]
-#[deprecated = "use `look_up`"]
-pub async fn resolve(address: impl ToSocketAddrs) -> io::Result<Vec<SocketAddr>> {
-    Ok(lookup_host(address).await?.collect())
-}
 
 /// Connects to the first of `addresses` that accepts. All attempts together take at most `limit`: if packets are
 /// dropped, as on the way to a container's own address, nothing else would end an attempt.

@@ -11,8 +11,6 @@ mod platform;
 mod read_ahead;
 mod stream;
 
-#[allow(deprecated, reason = "an earlier release had it")]
-pub use connect::resolve;
 pub use connect::{connect, connect_to};
 pub use listen::{Accepted, Detached, Listener, Refused, bind, listen};
 pub use names::{look_up, look_up_or_last};

@@ -126,13 +126,6 @@ impl Stream {
         platform::set_user_timeout(self.socket(), limit)
     }
 
-    /// The name of [`Self::set_user_timeout`] in release 0.5.0.
-    #[doc(hidden)]
-    #[deprecated = "use `set_user_timeout`"]
-    pub fn set_patience(&self, limit: Duration) -> io::Result<()> {
-        self.set_user_timeout(limit)
-    }
-
     fn socket(&self) -> &TcpStream {
         match &self.0 {
             Kind::Plain(stream) => stream,

@@ -40,7 +40,6 @@
 //! - Requests name `(producer id, epoch)`. A request for a finished transaction is refused or recognized as a retry.
 //!   Clients before KIP-890 use one epoch for many transactions, so a late EndTxn of theirs can end the next one
 //!   (KAFKA-17754); that is inherent in their protocol.
-#![warn(missing_docs)]
 
 mod command;
 mod refusal;

@@ -46,7 +46,7 @@ $rows
 const ANY: &str = r#"
 /// A $what of any API.
 #[derive(Debug, Clone, PartialEq)]
-#[allow(missing_docs, clippy::large_enum_variant)]
+#[allow(clippy::large_enum_variant)]
 pub enum $Any {
 $variants
 }

@@ -33,7 +33,7 @@ pub use uuid::{ParseUuidError, Uuid};
 pub use writer::Writer;
 
 /// The code that `build/` generates from `schema/*.kafka`. A struct may have a single tagged field.
-#[allow(missing_docs, unused_variables, clippy::single_match)]
+#[allow(unused_variables, clippy::single_match)]
 mod generated {
     use crate::{DecodeError, EncodeError, Message, Reader, Writer, api::Api};
 

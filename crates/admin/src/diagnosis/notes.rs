@@ -10,7 +10,6 @@ use crate::some_of;
 
 /// One such choice.
 #[derive(Debug, Serialize)]
-#[non_exhaustive]
 pub struct Note {
     /// What it is about.
     pub area: Area,

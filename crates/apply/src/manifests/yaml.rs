@@ -139,12 +139,12 @@ fn syntax(error: &ScanError) -> String {
 
 /// A field of the map itself wins over a merged one, and an earlier merged one over a later.
 fn map(keys_and_values: &[Node]) -> Result<Value, Remark> {
-    let field = |pair: &[Node]| {
+    let field = |pair: &[Node; 2]| {
         let name = pair[0].text().unwrap_or("?").into();
         Node { name, place: pair[0].place.clone(), ..pair[1].clone() }
     };
     let (merges, mut fields): (Vec<_>, Vec<_>) =
-        keys_and_values.chunks_exact(2).map(field).partition(|it| &*it.name == "<<");
+        keys_and_values.as_chunks().0.iter().map(field).partition(|it| &*it.name == "<<");
     for merge in &merges {
         let mut known: BTreeSet<_> = fields.iter().map(|it| Rc::clone(&it.name)).collect();
         for source in merge.list().unwrap_or(std::slice::from_ref(merge)) {

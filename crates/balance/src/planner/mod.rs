@@ -7,7 +7,6 @@ mod leaving;
 mod racks;
 mod running;
 
-use milena_levels::Ability;
 use milena_metadata::decide::moves::MoveStep;
 use milena_metadata::{BrokerId, Image, MoveCause};
 
@@ -58,10 +57,6 @@ impl<'a> Planner<'a> {
     }
 
     fn run(mut self) -> Plan {
-        if !self.image.level().allows(Ability::Balancing) {
-            self.wait(Wait::Level);
-            return self.plan;
-        }
         self.follow_running_moves();
         // The layout counts a cancelled move as complete, so no further move can be planned on it.
         let cancels = self.plan.moves.iter().any(|it| it.step == MoveStep::Cancel);

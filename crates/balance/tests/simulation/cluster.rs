@@ -73,7 +73,7 @@ impl SimulatedCluster {
             index: 0,
             seed,
         };
-        cluster.commit(features::format(&cluster.image, "simulated", Some(Level::NEWEST)));
+        cluster.commit(features::format(&cluster.image, "simulated", Level::NEWEST));
         (1..=brokers).for_each(|id| cluster.start(id));
         cluster
     }

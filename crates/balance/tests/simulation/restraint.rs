@@ -1,14 +1,11 @@
 //! When nothing may move.
 
 use milena_balance::{Obstacle, Wait, forecast};
-use milena_levels::{FEATURE, Level};
-use milena_metadata::decide::broker_lists::BrokerList;
+use milena_metadata::BrokerId;
 use milena_metadata::decide::brokers;
 use milena_metadata::decide::moves::MoveStep;
 use milena_metadata::decide::reassign::{self, Reassignment};
 use milena_metadata::decide::topics::NewTopic;
-use milena_metadata::records::FeatureSet;
-use milena_metadata::{BrokerId, Command, TooEarly};
 
 use crate::cluster::{GB, MINUTE, SimulatedCluster};
 use crate::comparison::{Scenario, compare};
@@ -241,20 +238,4 @@ fn drain_waits_for_no_unregistered_broker() {
     cluster.set("drain.brokers", "1");
     cluster.run(1);
     assert_eq!(Vec::from_iter(cluster.made.iter().map(|it| it.1.to)), [BrokerId(3)]);
-}
-
-#[test]
-fn nothing_of_the_balancer_is_written_while_releases_may_be_mixed() {
-    let mut cluster = healthy(3, 1);
-    cluster.apply(vec![FeatureSet { name: FEATURE.into(), level: 2 }.into()]);
-    cluster.start(4);
-    reassign(&mut cluster, 0, Some([4, 1, 2]));
-    cluster.stop(3);
-    cluster.run(20);
-    assert_eq!((&cluster.made[..], &cluster.last_plan.waiting[..]), (&[][..], &[Wait::Level][..]));
-    let drain = BrokerList::Drain.change(&cluster.image, &[BrokerId(1)], &[]).unwrap();
-    assert_eq!(
-        Command::on(&cluster.image, vec![drain]),
-        Err(TooEarly { needs: Level(3), cluster: Level(2) })
-    );
 }

@@ -33,7 +33,6 @@ use crate::node::start::StartError;
 use crate::node::token_keys;
 use crate::node::unfit_leader::resign_while_fenced;
 
-/// A running broker.
 pub(crate) struct Broker {
     pub(crate) services: Arc<Services>,
     pub(crate) endpoints: Vec<Endpoint>,
@@ -82,7 +81,9 @@ impl Broker {
         if member.controller.image().is_importing() {
             member.view.applied(import::await_end(member).await?).await;
         }
-        create_first_users(member, &bound, users).await?;
+        let created = first_users::create(&member.controller, member.data_dirs.first(), &users).await?;
+        member.view.applied(created).await;
+        first_users::warn_of_dead_ends(&member.config, &bound, &member.view.image());
         if is_new_cluster {
             create_first_topics(member, create_topics).await?;
         }
@@ -235,31 +236,10 @@ async fn await_recovery(member: &Member) {
     let is_done = |_: &u64| {
         let image = member.view.image();
         let mut partitions = image.stored_topics().flat_map(|topic| topic.iter());
-        !image.notes_lost_ends()
-            || (image.lost_ends().next().is_none() && !partitions.any(|(_, it)| recovers(it)))
+        image.lost_ends().next().is_none() && !partitions.any(|(_, it)| recovers(it))
     };
     let mut indexes = member.view.indexes();
     let _ = tokio::time::timeout(MAX_WAIT, indexes.wait_for(is_done)).await;
-}
-
-/// Creates the first users now, or as soon as the cluster's level allows it.
-async fn create_first_users(
-    member: &mut Member,
-    bound: &[Bound],
-    users: FirstUsers,
-) -> Result<(), StartError> {
-    match first_users::create(&member.controller, member.data_dirs.first(), &users).await? {
-        Some(created) => {
-            member.view.applied(created).await;
-            first_users::warn_of_dead_ends(&member.config, bound, &member.view.image());
-        }
-        None => {
-            let waiting =
-                first_users::await_level(member.controller.clone(), Arc::clone(&member.data_dirs), users);
-            member.tasks.spawn(task::critical_until("first users", &member.shutdown, waiting));
-        }
-    }
-    Ok(())
 }
 
 /// Creates the topics of a new cluster. Those that need more brokers are created when these have registered.

@@ -1,29 +1,22 @@
 //! Creates the first users of a cluster: those that `kafka-storage format --add-scram` has left in the data directory,
 //! those of `KAFKA_CLIENT_USERS`, and the administrator of `MILENA_BOOTSTRAP_USER`, who may do everything.
 
-use std::sync::Arc;
-use std::time::Duration;
-
-use milena_cluster::{ChangeError, Controller, Explained};
+use milena_cluster::{Controller, Explained};
 use milena_config::BrokerConfig;
 use milena_config::first_user::FirstUser;
-use milena_storage_format::stored_users;
 use milena_listeners::sockets::Bound;
 use milena_metadata::decide::users;
 use milena_metadata::records::ScramCredentialSet;
 use milena_metadata::{Image, Refusal};
 use milena_replica_manager::data_dir::DataDir;
-use milena_replica_manager::data_dirs::DataDirs;
 use milena_security::{
     Acl, DEFAULT_ITERATIONS, Principal, ResourceType, ScramCredential, ScramHash, Secret, WILDCARD,
     random_text,
 };
+use milena_storage_format::stored_users;
 use tracing::{info, warn};
 
 use crate::node::start::StartError;
-
-/// Interval at which the cluster's level is looked at.
-const PAUSE: Duration = Duration::from_secs(1);
 
 /// The first users that the settings name.
 pub(crate) struct FirstUsers {
@@ -32,30 +25,16 @@ pub(crate) struct FirstUsers {
     pub(crate) others: Vec<FirstUser>,
 }
 
-/// Creates the users once the cluster's level allows it: in a new cluster as soon as every founder is there.
-pub(crate) async fn await_level(controller: Controller, data_dirs: Arc<DataDirs>, users: FirstUsers) {
-    info!("first users of the cluster not created yet: waiting until every node knows users");
-    loop {
-        tokio::time::sleep(PAUSE).await;
-        match create(&controller, data_dirs.first(), &users).await {
-            Ok(None) => {}
-            Ok(Some(_)) => return,
-            Err(error) => warn!(%error, "first users of the cluster not created yet"),
-        }
-    }
-}
-
-/// Creates the users if the cluster has never had any. Returns the metadata index that contains them; none if the cluster's
-/// level does not allow users yet.
+/// Creates the users if the cluster has never had any. Returns the metadata index that contains them.
 pub(crate) async fn create(
     controller: &Controller,
     data_dir: &DataDir,
     users: &FirstUsers,
-) -> Result<Option<u64>, StartError> {
+) -> Result<u64, StartError> {
     let administrator = users.administrator.as_ref();
     let left = data_dir.first_users().map_err(StartError::data_dir(data_dir.root()))?;
     if left.is_none() && administrator.is_none() && users.others.is_empty() {
-        return Ok(Some(0));
+        return Ok(0);
     }
     let mut index = 0;
     let mut is_first = controller.image().secret().is_none();
@@ -66,11 +45,8 @@ pub(crate) async fn create(
         let (entries, secret) = (entries.unwrap_or_default(), milena_random::bytes::<32>().to_vec().into());
         let decide =
             |image: &Image| Ok::<_, Refusal>(users::create_first(image, &credentials, &entries, &secret));
-        match controller.change(decide).await {
-            Ok(changed) => (index, is_first) = (changed.index, changed.answer),
-            Err(ChangeError::TooEarly(_)) => return Ok(None),
-            Err(error) => return Err(Explained::from(error).into()),
-        }
+        let changed = controller.change(decide).await.map_err(Explained::from)?;
+        (index, is_first) = (changed.index, changed.answer);
         for credential in credentials.iter().filter(|_| is_first) {
             info!(user = credential.user, mechanism = credential.hash.mechanism(), "user created");
         }
@@ -79,7 +55,7 @@ pub(crate) async fn create(
         explain(&controller.image(), left.is_some(), administrator);
     }
     data_dir.forget_first_users().map_err(StartError::data_dir(data_dir.root()))?;
-    Ok(Some(index))
+    Ok(index)
 }
 
 /// Warns of settings that keep every client out, although they seem to let some in.

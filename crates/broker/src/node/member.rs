@@ -35,7 +35,7 @@ use crate::node::joined::Joined;
 use crate::node::quorum::Quorum;
 use crate::node::start::{StartError, open_data_dirs};
 use crate::node::stop_grants::StopGrants;
-use crate::node::{expired_copies, import, other_history, restart};
+use crate::node::{expired_copies, floor, import, other_history, restart};
 
 /// A node that belongs to a cluster.
 pub(crate) struct Member {
@@ -79,7 +79,10 @@ impl Member {
         import::link_if_asked(&config, &startup).await?;
         let data_dirs = Arc::new(open_data_dirs(&config)?);
         let cluster_id = loaded.cluster_id.as_deref();
+        let untouched = floor::Untouched::new(&data_dirs);
         let joined = Joined::join(&config, data_dirs.all(), cluster_id, control, &startup).await?;
+        floor::reach(&joined, &config, &startup).await?;
+        untouched.begin_use();
         let Joined { quorum, peering, meta, controller, members } = joined;
         let view = Arc::new(View::new(Arc::default()));
         let liveness = match &peering {

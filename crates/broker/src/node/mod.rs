@@ -10,6 +10,7 @@ pub(crate) mod disk_stall;
 mod expired_copies;
 pub(crate) mod first_topics;
 mod first_users;
+mod floor;
 pub(crate) mod formation;
 mod import;
 pub(crate) mod joined;

@@ -50,7 +50,6 @@ impl<'a> Deadline<'a> {
     }
 }
 
-/// A broker that registers.
 pub(crate) struct BrokerRegistration<'a> {
     pub(crate) config: &'a BrokerConfig,
     pub(crate) meta: &'a MetaProperties,
@@ -163,7 +162,9 @@ impl<'a> BrokerRegistration<'a> {
         loop {
             let refused = match self.try_to_register(controller, deadline.at).await {
                 Ok(epoch) => return Ok(epoch),
-                Err(ChangeError::Refused(refusal @ Refusal::OtherCluster { .. })) => {
+                Err(ChangeError::Refused(
+                    refusal @ (Refusal::OtherCluster { .. } | Refusal::BelowFloor(_)),
+                )) => {
                     return Err((&refusal).into());
                 }
                 Err(refused) => refused,

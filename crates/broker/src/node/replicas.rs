@@ -76,7 +76,7 @@ impl Replicas {
     async fn recover_short_logs(&self, member: &Member) -> Result<(), Explained> {
         let (image, id) = (member.controller.image(), member.broker());
         let mut partitions = image.stored_topics().flat_map(|topic| topic.iter());
-        if !image.notes_lost_ends() || !partitions.any(|(_, it)| it.elr == [id]) {
+        if !partitions.any(|(_, it)| it.elr == [id]) {
             return Ok(());
         }
         let (groups, mut read_to) =

@@ -73,12 +73,7 @@ impl Server {
             }
             false => {
                 let watches = controller_role::start(&mut member, control).await?;
-                let (controller, data_dir) = (&member.controller, member.data_dirs.first());
-                if first_users::create(controller, data_dir, &users).await?.is_none() {
-                    let waiting =
-                        first_users::await_level(controller.clone(), Arc::clone(&member.data_dirs), users);
-                    tokio::spawn(task::critical_until("first users", &member.shutdown, waiting));
-                }
+                first_users::create(&member.controller, member.data_dirs.first(), &users).await?;
                 let elapsed_ms = began.elapsed().as_millis() as u64;
                 info!(elapsed_ms, "controller started");
                 Role::Controller(watches)
@@ -163,12 +158,10 @@ impl Server {
         self.member.data_dirs.first().root()
     }
 
-    /// The cluster's id.
     pub fn cluster_id(&self) -> &str {
         &self.member.meta.cluster_id
     }
 
-    /// This node's id.
     pub fn node_id(&self) -> i32 {
         self.member.meta.node_id
     }

@@ -27,7 +27,6 @@ pub(crate) use identity::restore_meta;
 
 /// Why a broker does not start.
 #[derive(Debug, thiserror::Error)]
-#[allow(missing_docs, reason = "each variant's text says what it means")]
 pub enum StartError {
     #[error(transparent)]
     Settings(#[from] milena_config::StartError),
@@ -151,6 +150,8 @@ pub enum StartError {
     DiskWatch(std::io::Error),
     #[error("the broker could not register itself: {0}")]
     Registration(String),
+    #[error(transparent)]
+    BelowFloor(milena_metadata::Refusal),
     #[error("milena.tier.store: {0}")]
     Store(String),
 }

@@ -97,13 +97,11 @@ impl StopGrants {
         if leader == me {
             return self.answer(me);
         }
-        let answer = self
-            .members
+        self.members
             .peers
             .as_ref()?
             .request_stop(leader, StopRequest { node: me.0 }, REQUEST_TIMEOUT)
-            .await;
-        // A controller of release 0.10.0 or earlier grants nothing.
-        Some(answer.ok()?.unwrap_or_else(|| self.decide(me)))
+            .await
+            .ok()
     }
 }

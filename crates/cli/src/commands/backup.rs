@@ -8,9 +8,9 @@ use clap::{Args, Subcommand};
 use indicatif::{HumanBytes, ProgressBar, ProgressStyle};
 use milena_admin::failure::{Failure, Outcome};
 use milena_admin::time;
+use milena_commands::restore::{BackupArgs, tables};
 use milena_tier_manager::{TierError, verify_backup};
 use milena_tool_common::output::{self, Align, Format, Table};
-use milena_commands::restore::{BackupArgs, tables};
 
 use crate::broker_settings::SettingsArgs;
 
@@ -74,7 +74,7 @@ impl BackupCommand {
         bar.finish_and_clear();
         let mut verified = verified.map_err(|error| match error {
             TierError::Unavailable(why) => {
-                Failure::new(why).hint("the backup is not verified; try again").report();
+                _ = Failure::new(why).hint("the backup is not verified; try again").report();
                 Failure::ReportedAs(TRY_AGAIN)
             }
             error => Failure::new(error.to_string()),

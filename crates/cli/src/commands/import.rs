@@ -100,8 +100,7 @@ impl ImportArgs {
     }
 
     fn import(&self) -> Page {
-        let mut summary = Summary::default();
-        summary.directories = self.dirs.clone();
+        let mut summary = Summary { directories: self.dirs.clone(), ..Summary::default() };
         if self.dirs.iter().all(|dir| tree::is_imported(dir)) {
             return Page { result: ImportStatus::AlreadyImported, summary };
         }

@@ -10,14 +10,14 @@ use std::process::ExitCode;
 
 use clap::{ArgMatches, CommandFactory, FromArgMatches, Parser, Subcommand};
 use milena_admin::failure::Outcome;
-use milena_drill::{DrillArgs, check, dev};
-use milena_tool_common::output::complain;
-use milena_tool_common::profiles::flags;
-use milena_tool_common::runtime::block_on;
 use milena_commands::{
     cluster, config, console, consume, copy, debug, doctor, explain, group, health, mirror, produce, profile,
     schema, tier, top, topic, txn,
 };
+use milena_drill::{DrillArgs, check, dev};
+use milena_tool_common::output::complain;
+use milena_tool_common::profiles::flags;
+use milena_tool_common::runtime::block_on;
 
 use crate::completion::CompletionsArgs;
 use crate::serve;

@@ -1,7 +1,7 @@
 //! `milena cluster events`
 
 use clap::Args;
-use jiff::Zoned;
+use jiff::ZonedDateTime;
 use milena_admin::conditions::Fenced;
 use milena_admin::failure::{Failure, Outcome};
 use milena_admin::{cluster, incidents, live_brokers, reports, time};
@@ -37,7 +37,7 @@ pub struct EventsArgs {
 
 impl EventsArgs {
     pub async fn run(self) -> Outcome {
-        let now = Zoned::now();
+        let now = ZonedDateTime::now();
         let filter = EventFilter {
             since_ms: time::parse_past(&self.since, &now)?,
             until_ms: self.until.map_or(Ok(i64::MAX), |until| time::parse_past(&until, &now))?,

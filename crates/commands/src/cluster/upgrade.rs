@@ -68,7 +68,6 @@ struct Node {
 }
 
 impl UpgradeCommand {
-    /// Runs the command.
     pub async fn run(self) -> Outcome {
         match self {
             Self::Status(it) => it.run().await,
@@ -77,16 +76,14 @@ impl UpgradeCommand {
     }
 }
 
-/// The failure for a cluster whose brokers all run the first release, which has no levels.
-fn first_release() -> Failure {
-    Failure::new("every broker that answers runs the first release, which knows no levels")
-        .hint("start one node after the other with this release, then ask again")
+fn no_levels() -> Failure {
+    Failure::new("no broker tells its level: they run Milena 0.1.0, or another Kafka")
 }
 
 impl StatusArgs {
     async fn run(self) -> Outcome {
         let client = self.connection.open().await?;
-        let (_, upgrade) = upgrade::status(&client).await?.ok_or_else(first_release)?;
+        let (_, upgrade) = upgrade::status(&client).await?.ok_or_else(no_levels)?;
         output::print(self.format, &Status::new(upgrade, time::now_ms()), tables)
     }
 }
@@ -94,7 +91,7 @@ impl StatusArgs {
 impl FinalizeArgs {
     async fn run(self) -> Outcome {
         let client = self.connection.open().await?;
-        let (broker, upgrade) = upgrade::status(&client).await?.ok_or_else(first_release)?;
+        let (broker, upgrade) = upgrade::status(&client).await?.ok_or_else(no_levels)?;
         let mut out = output::stdout();
         if upgrade.next_level <= upgrade.level {
             writeln!(out, "the cluster writes at level {}, the newest", upgrade.level)?;

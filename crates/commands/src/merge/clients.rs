@@ -2,16 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use milena_admin::failure::{Failure, Outcome};
+use milena_admin::failure::Outcome;
+use milena_admin::group_offsets;
 use milena_admin::groups;
-use milena_admin::{TopicPartition, group_offsets, upgrade};
-use milena_levels::Level;
 use milena_reports::merge::{CLIENT_ID, ClientRole, MergeRequest, NamesakeClient};
 use milena_tool_common::output::{complain, printable};
 use milena_wire::ErrorCode;
 
 use super::Pair;
-use crate::copy::log::Log;
 
 /// How the ids of clients begin that notice another topic by themselves.
 const OWN_CLIENTS: [&str; 3] = [CLIENT_ID, "milena-mirror", "milena-console"];
@@ -25,12 +23,10 @@ pub(super) struct Clients {
     groups: BTreeMap<String, bool>,
     /// Their members, by client id and host.
     members: BTreeSet<(String, String)>,
-    /// Whether the brokers keep the namesake's positions out of the restored topic.
-    pub are_guarded: bool,
 }
 
 impl Clients {
-    /// Adds the present clients to those that were seen before. Fails if consumers could skip records.
+    /// Adds the present clients to those that were seen before.
     pub async fn look(&mut self, pair: &Pair) -> Outcome {
         let connected = pair.ask_all::<Vec<NamesakeClient>>(MergeRequest::Clients).await?;
         self.connected.extend(
@@ -39,19 +35,7 @@ impl Clients {
                 .flatten()
                 .filter(|it| !OWN_CLIENTS.iter().any(|own| it.id.starts_with(own))),
         );
-        self.find_groups(pair).await?;
-        let level = upgrade::status(&pair.client).await?.map_or(0, |it| it.1.level);
-        self.are_guarded = Level::of_feature(level) >= Level::RESTORES;
-        let consumers =
-            self.connected.iter().filter(|it| it.role == ClientRole::Consumer).map(|it| (&it.id, &it.host));
-        match consumers.chain(self.members.iter().map(|it| (&it.0, &it.1))).next() {
-            Some((id, host)) if !self.are_guarded => Err(Failure::new(format!(
-                "consumer {id:?} at {host} reads the topic, and could make its group skip records below level {}",
-                Level::RESTORES
-            ))
-            .hint("stop the topic's consumers first, or run `milena cluster upgrade finalize`")),
-            _ => Ok(()),
-        }
+        self.find_groups(pair).await
     }
 
     pub async fn find_groups(&mut self, Pair { client, name, .. }: &Pair) -> Outcome {
@@ -73,20 +57,8 @@ impl Clients {
         Ok(())
     }
 
-    /// Gives a group the start of each partition in which it has no offset, or it might skip to the end. From
-    /// [`Level::RESTORES`] on, the brokers have done that.
-    pub async fn hand_over(&self, restored: &Log) -> Outcome {
-        let (client, name) = (&restored.client, &restored.name);
-        for group in self.groups.iter().filter_map(|(group, commits)| commits.then_some(group)) {
-            let (known, mut starts) = (group_offsets::committed(client, group).await?, BTreeMap::new());
-            for at in (0..restored.partitions)
-                .map(|it| TopicPartition::new(name, it))
-                .filter(|it| !known.contains_key(it))
-            {
-                starts.insert(at.clone(), restored.bounds(at.partition).await?.start);
-            }
-            group_offsets::commit(client, group, &starts).await?;
-        }
+    /// Says where the groups go on.
+    pub fn tell_offsets(&self) {
         for (group, commits) in &self.groups {
             let how = match commits {
                 true => {
@@ -98,7 +70,6 @@ impl Clients {
             };
             complain!("note: group {group:?} goes on at its offsets {how}");
         }
-        Ok(())
     }
 
     /// `is_aligned`: all producers are known to count the partitions of the restored topic.

@@ -129,12 +129,19 @@ pub(crate) async fn abandon(client: &Client, topic: &KeptTopic, namesake: &Log) 
 /// The progress was deleted with the namesake. An entry in the restored topic says that nothing is left to do.
 async fn conclude(pair: &Pair, clients: &Clients) -> Outcome {
     let restored = Log::present(&pair.client, &pair.name, false).await?;
-    clients.hand_over(&restored).await?;
+    clients.tell_offsets();
     Journal::new(&restored, pair.group())?.save(&()).await
 }
 
 impl Merge {
     async fn start(pair: Pair, topic: &KeptTopic, namesake: Log) -> Outcome<Self> {
+        let level = milena_admin::upgrade::status(&pair.client).await?.map_or(0, |it| it.1.level);
+        if level < milena_levels::Level::FLOOR.0 {
+            let why = format!(
+                "the cluster writes at level {level}, where consumers of the topic could skip records"
+            );
+            return Err(Failure::new(why).hint("run `milena cluster upgrade finalize`"));
+        }
         let (deleted, journal) =
             (Log::deleted(&pair, topic.partitions as i32), Journal::new(&namesake, pair.group())?);
         let mut state: State<Plan> = journal.load().await?.unwrap_or_default();
@@ -302,11 +309,7 @@ impl Merge {
         let renew = async || drop(hold(&pair, Vec::new(), LEASE_MS).await);
         meanwhile(copy, Duration::from_millis(LEASE_MS / 5), renew).await?;
         self.is_aligned &= was_aligned;
-        let request = match self.clients.are_guarded {
-            true => MergeRequest::ExchangeWithStarts(held, starts),
-            false => MergeRequest::Exchange(held),
-        };
-        match pair.ask(Target::Any, request).await {
+        match pair.ask(Target::Any, MergeRequest::ExchangeWithStarts(held, starts)).await {
             Err(error) if error.is_retriable() => Ok(false),
             answer => Ok(answer?),
         }

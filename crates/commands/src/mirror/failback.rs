@@ -39,9 +39,6 @@ pub struct FailbackArgs {
     /// First copy the committed records that never reached the source into its topics TOPIC.saved.
     #[arg(long)]
     save: bool,
-    /// An older flag: accepts only the loss of records that the source has deleted.
-    #[arg(long, hide_short_help = true)]
-    drop_expired: bool,
     /// Leave the ACLs here as they are. Otherwise rights that the source does not give are removed.
     #[arg(long, conflicts_with = "acls")]
     keep_acls: bool,
@@ -81,7 +78,7 @@ impl FailbackArgs {
         let (name, format) = (&self.name, self.mirror.format);
         let (mirror, here) = (self.mirror.mirror(name.clone())?, self.mirror.connection.open().await?);
         // --accept-loss gives up what is here. It must not let the source's records be read with other schemas.
-        let mirror = NewMirror { accept_schema_loss: self.mirror.accept_schema_loss, ..mirror };
+        let mirror = NewMirror { accept_schema_loss: false, ..mirror };
         let source = open_source(&here, &mirror).await.map_err(|failure| failure.at("the source"))?;
         let theirs: BTreeMap<_, _> =
             topics::describe_all(&source).await?.into_iter().map(|it| (it.name.clone(), it)).collect();
@@ -147,8 +144,7 @@ impl FailbackArgs {
 
     /// The problem with records whose loss the operator has not accepted.
     fn unaccepted(&self, only_here: &[OnlyHere]) -> Option<String> {
-        let unaccepted =
-            only_here.iter().filter(|it| if it.is_expired { !self.drop_expired } else { !self.save });
+        let unaccepted = only_here.iter().filter(|it| it.is_expired || !self.save);
         let first = unaccepted.min_by_key(|it| it.is_expired).filter(|_| !self.mirror.accept_loss)?;
         let topic = &first.topic;
         Some(match first.is_expired {

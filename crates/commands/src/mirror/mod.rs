@@ -34,7 +34,6 @@ pub enum MirrorCommand {
         #[arg(default_value = "check")]
         name: String,
         #[command(flatten)]
-        #[allow(missing_docs, reason = "a comment would replace the help of the command")]
         mirror: NewMirrorArgs,
     },
     /// Begin to copy topics, settings and the offsets of groups from a source. Nothing is written there.
@@ -42,7 +41,6 @@ pub enum MirrorCommand {
         /// A name for the mirror.
         name: String,
         #[command(flatten)]
-        #[allow(missing_docs, reason = "a comment would replace the help of the command")]
         mirror: NewMirrorArgs,
     },
     /// Show the state and the lag of each mirrored topic, and what needs a decision.
@@ -78,7 +76,6 @@ pub struct Selection {
 }
 
 impl MirrorCommand {
-    /// Runs the command.
     pub async fn run(self) -> Outcome {
         match self {
             Self::Check { name, mirror } => mirror.check(name).await,

@@ -4,9 +4,8 @@ use std::net::{IpAddr, Ipv4Addr};
 
 use clap::Args;
 use milena_admin::failure::{Failure, Outcome};
-use milena_admin::{acls, configs, live_brokers, reports, upgrade};
+use milena_admin::{acls, configs, live_brokers, reports};
 use milena_client::{Client, Target};
-use milena_levels::Level;
 use milena_metadata::records::{METADATA_4_4, METADATA_VERSION};
 use milena_reports::{HostReport, ReportQuery};
 use milena_security::{

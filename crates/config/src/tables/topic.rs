@@ -4,7 +4,6 @@ use crate::setting::{settings, words::*};
 
 /// What a mirror does with a setting of its source's topic.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Travel {
     /// The copy has the source's value, and no other.
     Travels,

@@ -428,7 +428,7 @@ proptest::proptest! {
     #[test]
     fn escaped_properties_are_read_back(key in "[ -~]{1,20}", value in "[!-~][ -~]{0,20}[!-~]") {
         let escape = |text: &str| -> String {
-            text.chars().flat_map(|it| [Some('\\').filter(|_| " =:#!\\".contains(it)), Some(it)]).flatten().collect()
+            text.chars().flat_map(|it| [" =:#!\\".contains(it).then_some('\\'), Some(it)]).flatten().collect()
         };
         let read = properties::parse("f", &format!("{}={}", escape(&key), escape(&value))).unwrap();
         proptest::prop_assert_eq!(read, overrides(&[(&key, &value)]));

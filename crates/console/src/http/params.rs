@@ -63,7 +63,7 @@ impl Params {
 
     /// Milliseconds since 1970. The script adds the viewer's zone to a time; without one it is UTC.
     pub fn time(&self, name: &str) -> PageResult<Option<i64>> {
-        let now = Timestamp::now().to_zoned(TimeZone::UTC);
+        let now = Timestamp::now().to_zoned_datetime(TimeZone::UTC);
         Ok(self.given(name).map(|text| time::parse_past(text.trim(), &now)).transpose()?.map(|it| it.max(0)))
     }
 

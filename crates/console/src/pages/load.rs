@@ -1,8 +1,8 @@
 //! Which clients, topics and partitions make the load? Brokers tell by how much their counters have grown in the last
-//! seconds. Those of release 0.5.0 do not, and are read twice.
+//! seconds.
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use maud::{Markup, html};
@@ -21,13 +21,9 @@ use crate::visit::{Visit, partitions_of};
 
 /// Shortest time between two readings.
 const SHORTEST: Duration = Duration::from_millis(400);
-/// The reading of an earlier request is discarded at this age.
-const RENEWED: Duration = Duration::from_secs(4);
-const LONGEST: Duration = Duration::from_secs(30);
 /// Rows of each table.
 const TOP: usize = 20;
 
-type TrafficSample = (Instant, HashMap<i32, TrafficReport>);
 /// Per second: count, bytes in, bytes out. Then all bytes so far.
 type LoadFigures = [i64; 4];
 
@@ -42,46 +38,6 @@ pub(crate) async fn page(visit: &Visit<'_>) -> PageResult<Screen> {
     let sizes = all.iter().filter_map(|it| Some((&*it.name, *sizes.get(&it.name)?))).collect();
     let body = html! { (traffic) h2 { "Largest topics" } (ranking("#On disk, all replicas", sizes, size)) };
     Ok(Screen { refreshes: true, ..Screen::new("Load", body) })
-}
-
-async fn read(visit: &Visit<'_>) -> Option<TrafficSample> {
-    let reports = reports::ask(visit.client, &visit.live, &ReportQuery::Traffic).await;
-    let reports: HashMap<_, _> = reports.into_iter().filter_map(|(id, it)| Some((id, it.ok()?))).collect();
-    (!reports.is_empty()).then(|| (Instant::now(), reports))
-}
-
-/// The reports, each with its recent traffic.
-async fn recent_reports(visit: &Visit<'_>) -> Option<BTreeMap<i32, TrafficReport>> {
-    let mut now = read(visit).await?;
-    if now.1.values().all(|it| it.recent.is_some()) {
-        return Some(now.1.into_iter().collect());
-    }
-    let kept = visit.site.traffic.get(&visit.session.id).filter(|it| it.0.elapsed() < LONGEST);
-    let before = kept.unwrap_or_else(|| now.clone());
-    if now.0 - before.0 < SHORTEST {
-        tokio::time::sleep(SHORTEST).await;
-        now = read(visit).await?;
-    }
-    let seconds = (now.0 - before.0).as_secs_f64();
-    let mut reports = BTreeMap::from_iter(now.1.clone());
-    for (id, report) in reports.iter_mut().filter(|(_, it)| it.recent.is_none()) {
-        let earlier = before.1.get(id).unwrap_or(report);
-        let (topics, clients) =
-            (growth(&report.topics, &earlier.topics), growth(&report.clients, &earlier.clients));
-        report.recent = Some(RecentTraffic { seconds, topics, clients, ..RecentTraffic::default() });
-    }
-    visit.site.traffic.put(visit.session.id.clone(), if now.0 - before.0 < RENEWED { before } else { now });
-    Some(reports)
-}
-
-fn growth<K: Ord + Clone>(
-    now: &[(K, TrafficCounts)],
-    earlier: &[(K, TrafficCounts)],
-) -> Vec<(K, TrafficCounts)> {
-    let earlier: BTreeMap<_, _> = earlier.iter().map(|(key, it)| (key, *it)).collect();
-    now.iter()
-        .map(|(key, it)| (key.clone(), it.since(earlier.get(key).copied().unwrap_or_default())))
-        .collect()
 }
 
 /// Figures by what they are of, summed over the brokers.
@@ -110,7 +66,9 @@ impl<K: Ord> LoadSums<K> {
 /// `None` if the brokers do not report their traffic to this viewer.
 async fn traffic(visit: &Visit<'_>) -> Option<Markup> {
     visit.may(Operation::Describe).await.then_some(())?;
-    let reports = recent_reports(visit).await?;
+    let reports = reports::ask::<TrafficReport>(visit.client, &visit.live, &ReportQuery::Traffic).await;
+    let reports = BTreeMap::from_iter(reports.into_iter().filter_map(|(id, it)| Some((id, it.ok()?))));
+    reports.first_key_value()?;
     let (mut topics, mut partitions, mut brokers, mut clients) =
         (LoadSums::new(), LoadSums::new(), LoadSums::new(), LoadSums::new());
     let (mut shortest, mut history) = (f64::MAX, None::<Vec<TrafficCounts>>);

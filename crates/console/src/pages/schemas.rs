@@ -4,8 +4,8 @@ use std::time::{Duration, Instant};
 
 use hyper::StatusCode;
 use maud::{Markup, html};
-use milena_schema_formats::json;
 use milena_registry_client::{Entry, RecordPart, RegistryClient, RegistryError, subject_path};
+use milena_schema_formats::json;
 use serde_json::Value;
 use similar::{Algorithm, ChangeTag, group_diff_ops};
 

@@ -8,8 +8,8 @@ use std::cell::Cell;
 use std::rc::Rc;
 use std::time::Duration;
 
-use milena_schema_formats::{AvroSchema, ProtobufSchema, SchemaId, Undecodable};
 use milena_registry_client::{Entry, RegistryClient, RegistryError};
+use milena_schema_formats::{AvroSchema, ProtobufSchema, SchemaId, Undecodable};
 
 pub use registry::SchemaRegistry;
 

@@ -14,8 +14,8 @@ use hyper::StatusCode;
 use milena_admin::failure::Outcome;
 use milena_admin::time;
 use milena_client::{ClientOptions, Login};
-use milena_http_client::{Document, InvalidAddress};
 use milena_http::logins::new_token;
+use milena_http_client::{Document, InvalidAddress};
 use milena_security::{Principal, Secret, TokenFault};
 use ring::hmac;
 

@@ -13,7 +13,6 @@ use futures_util::future::join_all;
 use milena_balance::{History, Move, Plan, Policy, ReplicaSample, Sample};
 use milena_cluster::liveness::{Liveness, node};
 use milena_cluster::{Committed, Controller, Leadership};
-use milena_levels::Ability;
 use milena_metadata::decide::Decision;
 use milena_metadata::decide::moves::MoveStep;
 use milena_metadata::{BrokerId, Image, Outcome, Refusal, Resource};
@@ -99,9 +98,7 @@ impl Balancer {
     /// The controller's report, from whichever node that is.
     pub async fn fetch_report(&self, also_drained: Vec<i32>) -> Result<BalanceReport, String> {
         let leader = self.controller.leader().ok_or("the cluster has no controller")?;
-        let may_call =
-            leader != self.cluster.node_id() && self.controller.image().level().allows(Ability::Balancing);
-        let Some(peers) = self.peers.as_ref().filter(|_| may_call) else {
+        let Some(peers) = self.peers.as_ref().filter(|_| leader != self.cluster.node_id()) else {
             return self.own_report(also_drained).await.ok_or_else(|| "the broker is stopping".to_owned());
         };
         let answer = peers.balance_report(leader, ReportRequest { also_drained }, TIMEOUT).await;
@@ -134,7 +131,7 @@ impl Balancer {
 
     /// Returns the number of steps taken; `None` if the round was not completed.
     async fn round(&self) -> Option<usize> {
-        let image = Some(self.controller.image()).filter(|image| image.level().allows(Ability::Balancing))?;
+        let image = self.controller.image();
         let policy = self.policy(&image);
         let samples = if policy.is_enabled { self.samples(&image).await? } else { BTreeMap::new() };
         let seen = Arc::clone(&image);

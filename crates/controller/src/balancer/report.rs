@@ -24,7 +24,7 @@ pub(super) fn of(
     let is_changing_leaders = plan.moves.iter().any(|it| it.step == MoveStep::Elect);
     // One dominant partition keeps its leader busy for ever.
     let waits_for_nothing = plan.waiting.iter().all(|it| matches!(it, Wait::Busy { .. }));
-    let state = if !policy.is_enabled || plan.waiting.contains(&Wait::Level) {
+    let state = if !policy.is_enabled {
         "off"
     } else if policy.is_paused {
         "paused"

@@ -31,15 +31,8 @@ impl Catalogs {
 
     /// Of a cluster without topics.
     #[cfg(test)]
-    pub(super) fn empty(level: milena_levels::Level) -> Self {
-        use milena_metadata::records::FeatureSet;
-        use milena_metadata::{Command, Record, State};
-
-        let feature = FeatureSet { name: milena_levels::FEATURE.to_owned(), level: level.0 };
-        let command = Command { decided_at: 0, records: vec![Record::FeatureSet(feature)] };
-        let mut state = State::default();
-        state.apply(1, &command.encode(), &mut Default::default()).unwrap();
-        let view = Arc::new(View::new(Arc::new(state.image().clone())));
+    pub(super) fn empty() -> Self {
+        let view = Arc::new(View::new(Arc::default()));
         let settings = Settings::new(BrokerConfig::new(Default::default()).unwrap());
         Self::new(Arc::clone(&view), Arc::new(settings), Arc::new(Access::without_rules(view)))
     }
@@ -113,10 +106,6 @@ impl Catalog for ImageCatalog {
             ResourceType::Topic,
             topic,
         )
-    }
-
-    fn allows(&self, ability: milena_levels::Ability) -> bool {
-        self.image.level().allows(ability)
     }
 
     fn permissions_version(&self) -> u64 {

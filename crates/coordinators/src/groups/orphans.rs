@@ -121,7 +121,7 @@ mod tests {
             raft.clone(),
             groups,
             Settings::default(),
-            groups::Catalogs::empty(milena_levels::Level::FIRST),
+            groups::Catalogs::empty(),
             stop.clone(),
         ));
         // Refused until the task has noticed that this node leads.

@@ -298,13 +298,6 @@ impl Task {
                     }
                     report(&group, &change);
                 }
-                // A node of an earlier release would stop at this entry.
-                Effect::Propose(proposal, command)
-                    if command.ability().is_some_and(|it| !self.catalogs.view.image().level().allows(it)) =>
-                {
-                    let failed = Event::ProposalFailed { proposal, failure: Failure::Indeterminate };
-                    self.proposals.push(Box::pin(std::future::ready(failed)));
-                }
                 Effect::Propose(id, command) => {
                     let (taken, next) = oneshot::channel();
                     let before = std::mem::replace(&mut self.last_submitted, next);

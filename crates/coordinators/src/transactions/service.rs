@@ -32,7 +32,7 @@ const APPENDS_AT_ONCE: usize = 64;
 pub struct TransactionService {
     partitions: Arc<Partitions>,
     coordinator: TransactionCoordinator,
-    /// Runs the requests. Those of release 0.9.0 arrive on the control runtime, where nothing may take long.
+    /// Runs the requests.
     runtime: Handle,
 }
 

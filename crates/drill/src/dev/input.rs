@@ -172,7 +172,7 @@ mod tests {
 
         #[test]
         fn every_line_gets_one_verdict_of_one_line(lines in prop::collection::vec(prop::collection::vec(any::<u8>(), 0..3000), 0..5)) {
-            let without_end = |line: &Vec<u8>| line.iter().copied().filter(|it| *it != b'\n').chain([b'\n']).collect::<Vec<_>>();
+            let without_end = |line: &Vec<u8>| line.iter().copied().filter(|it| *it != b'\n').chain(*b"\n").collect::<Vec<_>>();
             let mut input = io::Cursor::new(lines.iter().flat_map(without_end).collect::<Vec<_>>());
             let read: Vec<String> = std::iter::from_fn(|| next_line(&mut input)).collect();
             prop_assert_eq!(read.len(), lines.len());

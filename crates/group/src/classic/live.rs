@@ -197,12 +197,9 @@ impl LiveClassicGroup {
     /// the first name wins.
     pub fn select_protocol(&self) -> Option<String> {
         let mut votes: BTreeMap<&str, usize> = BTreeMap::new();
-        let common: BTreeSet<&str> = match self.members.values().next() {
-            Some(first) => {
-                first.protocols.iter().map(|it| it.name.as_str()).filter(|it| self.is_common(it)).collect()
-            }
-            None => return None,
-        };
+        let first = self.members.values().next()?;
+        let common: BTreeSet<&str> =
+            first.protocols.iter().map(|it| it.name.as_str()).filter(|it| self.is_common(it)).collect();
         for member in self.members.values() {
             let vote = member.protocols.iter().find(|it| common.contains(it.name.as_str()))?;
             *votes.entry(&vote.name).or_default() += 1;

@@ -1,7 +1,5 @@
 //! How a consumer group differs from the other groups with epochs.
 
-use milena_levels::Ability;
-
 use crate::coordinator::step::Step;
 use crate::effect::Reply;
 use crate::epochs::group::{EpochGroup, EpochMember};
@@ -21,10 +19,6 @@ pub(crate) struct ConsumerRules;
 impl EpochRules for ConsumerRules {
     fn group_type(&self) -> GroupType {
         GroupType::Consumer
-    }
-
-    fn ability(&self) -> Ability {
-        Ability::ConsumerGroups
     }
 
     fn max_members(&self, settings: &Settings) -> usize {

@@ -1,7 +1,5 @@
 //! What differs between the types of groups whose members send heartbeats with epochs.
 
-use milena_levels::Ability;
-
 use crate::assign::SubscribedTopics;
 use crate::coordinator::step::Step;
 use crate::epochs::group::{EpochGroup, EpochMember};
@@ -16,9 +14,6 @@ use crate::{GroupState, GroupType};
 /// The rules of one type of group. [`rules_of`](crate::groups::kinds::rules_of) finds those of a group.
 pub(crate) trait EpochRules {
     fn group_type(&self) -> GroupType;
-
-    /// What the cluster's level must allow before a change of such a group is proposed.
-    fn ability(&self) -> Ability;
 
     fn max_members(&self, settings: &Settings) -> usize;
 

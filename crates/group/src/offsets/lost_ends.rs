@@ -23,11 +23,8 @@ pub struct LostEnds(BTreeMap<TopicId, Vec<stored::LostEnd>>);
 
 /// A committed, pending or start offset beyond the end of a log.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct LoweredOffset<'a> {
-    /// Name of the topic.
     pub topic: &'a str,
-    /// Partition index.
     pub partition: i32,
     /// The offset before.
     pub from: i64,

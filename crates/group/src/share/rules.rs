@@ -2,8 +2,6 @@
 //!
 //! Its members have a target and own no partition, so they are always at the assignment epoch.
 
-use milena_levels::Ability;
-
 use crate::assign::{SubscribedTopics, simple};
 use crate::coordinator::step::Step;
 use crate::effect::Reply;
@@ -24,10 +22,6 @@ pub(crate) struct ShareRules;
 impl EpochRules for ShareRules {
     fn group_type(&self) -> GroupType {
         GroupType::Share
-    }
-
-    fn ability(&self) -> Ability {
-        Ability::ShareGroups
     }
 
     fn max_members(&self, settings: &Settings) -> usize {

@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use milena_levels::Ability;
 use milena_state_machine::Changes;
 use prost::Message;
 
@@ -208,12 +207,10 @@ impl Step<'_> {
                 let (catalog, ids) =
                     (&self.term.catalog, BTreeSet::from_iter(change.altered.iter().map(|it| it.0)));
                 let mut command = change.into_stored(self.now.unix_ms);
-                if catalog.allows(Ability::ShareLocks) {
-                    command.topics.extend(ids.into_iter().filter_map(|id| {
-                        let partitions = catalog.topic(catalog.topic_name(id)?)?.partitions;
-                        Some(stored::SubscribedTopic { topic_id: id.to_stored(), partitions })
-                    }));
-                }
+                command.topics.extend(ids.into_iter().filter_map(|id| {
+                    let partitions = catalog.topic(catalog.topic_name(id)?)?.partitions;
+                    Some(stored::SubscribedTopic { topic_id: id.to_stored(), partitions })
+                }));
                 self.propose(ProposalOwner::ShareOffsets(request), Kind::ChangeShareOffsets(command));
             }
         }

@@ -2,8 +2,6 @@
 
 use std::sync::Arc;
 
-use milena_levels::Ability;
-
 use crate::consumer::rules::ConsumerRules;
 use crate::coordinator::step::Step;
 use crate::effect::Reply;
@@ -26,10 +24,6 @@ pub(crate) struct StreamsRules;
 impl EpochRules for StreamsRules {
     fn group_type(&self) -> GroupType {
         GroupType::Streams
-    }
-
-    fn ability(&self) -> Ability {
-        Ability::StreamsGroups
     }
 
     fn max_members(&self, settings: &Settings) -> usize {

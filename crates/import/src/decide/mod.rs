@@ -11,7 +11,6 @@ mod tests;
 
 /// Why a node must not go on with its start. Waiting cannot solve any of these.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[allow(missing_docs, reason = "each variant's text says what it means")]
 pub enum Refusal {
     #[error(
         "this node's directories are imported, but a node with an empty directory has founded the cluster without them. \

@@ -13,7 +13,7 @@ use std::cmp::Reverse;
 use milena_config::BrokerConfig;
 use milena_levels::Level;
 use milena_metadata::decide::{Decision, features};
-use milena_metadata::records::{IMPORT_STAGE, IMPORTED_COORDINATOR_EPOCH, ImportNoteSet};
+use milena_metadata::records::{IMPORT_STAGE, IMPORTED_COORDINATOR_EPOCH, NoteSet};
 use milena_metadata::{BrokerId, Image, Record};
 use milena_transfer::Access;
 use serde::Serialize;
@@ -46,11 +46,9 @@ const RECORDS_AT_ONCE: usize = 200;
 /// An imported node.
 #[derive(Debug, Clone, Copy)]
 pub struct Participant<'a> {
-    /// Its id.
     pub id: i32,
     /// The id of the Apache Kafka's cluster, which the new one keeps.
     pub cluster_id: &'a str,
-    /// Its report.
     pub report: &'a NodeReport,
     /// The voters of the new cluster. They stand in where Apache's metadata does not name its own.
     pub voters: &'a [i32],
@@ -83,7 +81,7 @@ pub fn next(image: &Image, me: &Participant<'_>) -> Result<Step, Refusal> {
     Ok(match image.import_note(IMPORT_STAGE) {
         None if image.cluster_id().is_none() => {
             // In one command, so that no node can take the cluster for an ordinary new one.
-            let formatted = features::format(image, me.cluster_id, Some(Level::NEWEST)).records;
+            let formatted = features::format(image, me.cluster_id, Level::NEWEST).records;
             Step::Propose(formatted.into_iter().chain([stage(REPORTING), own_report()]).collect())
         }
         None if image.import_note(IMPORTED_COORDINATOR_EPOCH).is_none() => return Err(Refusal::FoundedEmpty),
@@ -193,16 +191,16 @@ pub fn check_authorizer(acls: usize, config: &BrokerConfig) -> Result<(), Refusa
 }
 
 fn stage(name: &str) -> Record {
-    ImportNoteSet { key: IMPORT_STAGE.to_owned(), value: Some(name.to_owned()) }.into()
+    NoteSet::Import { key: IMPORT_STAGE.to_owned(), value: Some(name.to_owned()) }.into()
 }
 
 fn set(key: &str, value: &impl Serialize) -> Record {
     let value = serde_json::to_string(value).expect("numbers and texts are JSON");
-    ImportNoteSet { key: key.to_owned(), value: Some(value) }.into()
+    NoteSet::Import { key: key.to_owned(), value: Some(value) }.into()
 }
 
 fn unset(key: &str) -> Record {
-    ImportNoteSet { key: key.to_owned(), value: None }.into()
+    NoteSet::Import { key: key.to_owned(), value: None }.into()
 }
 
 fn read<T: DeserializeOwned>(image: &Image, key: &str) -> Result<T, Refusal> {

@@ -195,7 +195,7 @@ fn absent_broker_is_done_without_only_if_it_has_no_record_alone() {
 #[test]
 fn cluster_that_was_founded_empty_takes_no_imported_node() {
     let mut cluster = Cluster::new();
-    cluster.apply(&features::format(&cluster.image, "c", None).records);
+    cluster.apply(&features::format(&cluster.image, "c", milena_levels::Level::FLOOR).records);
     assert_eq!(cluster.run(1), Err(Refusal::FoundedEmpty));
 }
 

@@ -13,7 +13,7 @@ use super::exception::Exception;
 
 /// Prints a log line on standard error, in the form that Apache's `tools-log4j2.yaml` gives it.
 pub fn log(level: &str, message: &str, logger: &str) {
-    let now = jiff::Zoned::now().strftime("%Y-%m-%d %H:%M:%S,%3f").to_string();
+    let now = jiff::ZonedDateTime::now().strftime("%Y-%m-%d %H:%M:%S,%3f").to_string();
     // If standard error is closed, the failure cannot be reported.
     let _ = writeln!(io::stderr(), "[{now}] {level} {message} ({logger})");
 }

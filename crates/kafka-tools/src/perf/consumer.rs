@@ -4,7 +4,7 @@ use std::io::{self, Write};
 use std::process::ExitCode;
 use std::time::Duration;
 
-use jiff::Zoned;
+use jiff::ZonedDateTime;
 use milena_client::{Client, Consumer, ConsumerOptions, GroupOptions, OffsetReset, Topic};
 use milena_tool_common::output::{self, complain};
 use tokio::time::Instant;
@@ -139,7 +139,7 @@ async fn work(options: Options) -> Result<(), Refusal> {
         return Err(Exception::illegal_argument("Reporting interval must be greater than 0.").into());
     }
     let date_format = java::date_format(options.value("date-format")?.unwrap_or("yyyy-MM-dd HH:mm:ss:SSS"))?;
-    let now = || Zoned::now().strftime(&date_format).to_string();
+    let now = || ZonedDateTime::now().strftime(&date_format).to_string();
     let is_detailed = options.has("show-detailed-stats");
     let mut out = output::stdout();
     if !options.has("hide-header") {

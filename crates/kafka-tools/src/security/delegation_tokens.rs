@@ -178,5 +178,5 @@ fn print(out: &mut impl Write, tokens: &[Token]) -> std::io::Result<()> {
 /// A time in the zone of this machine, to the minute.
 fn date(unix_ms: i64) -> String {
     let time = Timestamp::from_millisecond(unix_ms).unwrap_or(Timestamp::MAX);
-    time.to_zoned(TimeZone::system()).strftime("%Y-%m-%dT%H:%M").to_string()
+    time.to_zoned_datetime(TimeZone::system()).strftime("%Y-%m-%dT%H:%M").to_string()
 }

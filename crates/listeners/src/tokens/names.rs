@@ -11,9 +11,7 @@ pub(super) const GROUP_PREFIX: &str = "milena.oauthbearer.groups.prefix";
 
 /// Names that the tokens of a listener can share with other logins, without the operator's consent.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct SharedNames {
-    /// The listener.
     pub listener: String,
     /// Whose names these are.
     pub others: String,

@@ -1,18 +1,20 @@
 //! The files with one offset for each partition of a data directory.
 
-use milena_levels::Ability;
+use milena_levels::Level;
 use milena_records::Offset;
 
 use super::{LogDir, unless_damaged};
 use crate::checkpoint::{self, damaged, decode_lines, encode_lines, parse_offset};
 use crate::error::Error;
 
+/// A directory of a lower level may return to a release that would not update the checksums.
+const CHECKSUMS: Level = Level(10);
+
 /// Kinds of checkpoint files.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Checkpoint {
     /// Below it everything is durable.
     RecoveryPoint,
-    /// High watermarks.
     HighWatermark,
     /// Log start offsets, of partitions where it is not the first segment's base.
     LogStart,
@@ -39,7 +41,6 @@ impl Checkpoint {
         })
     }
 
-    /// The name of its file.
     pub fn file(self) -> &'static str {
         match self {
             Self::RecoveryPoint => "recovery-point-offset-checkpoint",
@@ -54,11 +55,8 @@ impl Checkpoint {
 /// One line of a checkpoint.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CheckpointEntry {
-    /// Topic name.
     pub topic: String,
-    /// Partition number.
     pub partition: i32,
-    /// Its offset.
     pub offset: Offset,
 }
 
@@ -69,7 +67,8 @@ impl LogDir {
         Checkpoint::parse(&checkpoint::read_summed(&*self.fs, &path)?).map_err(|why| damaged(&path, why))
     }
 
-    /// The same, or `None` for a damaged file. Without its offsets a log keeps more records and verifies more of them.
+    /// As [`Self::read_checkpoint`], or `None` for a damaged file. Without its offsets a log keeps more records and
+    /// verifies more of them.
     pub fn sound_checkpoint(&self, kind: Checkpoint) -> Result<Option<Vec<CheckpointEntry>>, Error> {
         unless_damaged(self.read_checkpoint(kind))
     }
@@ -81,7 +80,7 @@ impl LogDir {
         });
         // A damaged meta.properties must not end the checksums.
         match self.meta_properties() {
-            Ok(meta) if meta.as_ref().is_none_or(|it| !it.level.allows(Ability::SelfRepair)) => {
+            Ok(meta) if meta.as_ref().is_none_or(|it| it.level < CHECKSUMS) => {
                 self.replace(kind.file(), &text)
             }
             _ => checkpoint::replace_summed(&*self.fs, &self.root.join(kind.file()), &text),

@@ -32,12 +32,7 @@ pub struct PartitionDir {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum DirEntryKind {
     /// `<topic>-<partition>`.
-    Partition {
-        /// Topic name.
-        topic: String,
-        /// Partition number.
-        partition: i32,
-    },
+    Partition { topic: String, partition: i32 },
     /// `….<unique>-delete`: to be removed.
     Deleted,
     /// `….<unique>-stray`: no topic claims it.
@@ -90,8 +85,8 @@ impl LogDir {
         read_topic_id(&*self.fs, dir)
     }
 
-    /// The same, after correcting an id that differs from `expected` in one character: random ids never do. The log
-    /// would count as that of a deleted topic.
+    /// As [`Self::topic_id`], after correcting an id that differs from `expected` in one character: random ids never
+    /// do. The log would count as that of a deleted topic.
     pub fn corrected_topic_id(&self, dir: &Path, expected: TopicId) -> Result<TopicId, Error> {
         let found = self.topic_id(dir)?;
         if found
@@ -109,14 +104,6 @@ impl LogDir {
             tracing::warn!(%error, "topic id not written");
         }
         Ok(expected)
-    }
-
-    /// Gives a log that has lost the file with its topic id the `expected` one, as Apache Kafka does. Only the name of the
-    /// folder speaks for that, so a copy from another replica is better.
-    #[deprecated = "`Log::recover` does so with `Owner::expected_id`"]
-    pub fn restore_topic_id(&self, dir: &Path, expected: TopicId) -> Option<TopicId> {
-        use crate::recovery::topic_id::{is_lost, restore};
-        is_lost(&*self.fs, dir).then(|| restore(&*self.fs, dir, expected).ok())?
     }
 
     /// Whether a partition has nothing in its directory but what a log keeps there.

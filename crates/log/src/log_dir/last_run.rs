@@ -50,7 +50,7 @@ impl LogDir {
         }
         if last.shutdown == LastShutdown::Clean {
             if let Some(epoch) = last.broker_epoch
-                && let Err(error) = self.still_a_copy(|| self.mark_running(epoch))
+                && let Err(error) = self.still_a_copy(RUNNING, || self.mark_running(epoch))
             {
                 tracing::warn!(%error, "a crash before this broker is registered will count as unclean");
             }
@@ -59,6 +59,16 @@ impl LogDir {
             self.sync_names()?;
         }
         Ok(last)
+    }
+
+    /// Puts back the clean marker that [`LogDir::begin`] has found, if a start ends before it has opened any log.
+    pub fn undo_begin(&self, last: &LastRun) -> Result<(), Error> {
+        match (last.shutdown, last.broker_epoch) {
+            (LastShutdown::Clean, Some(epoch)) => {
+                self.still_a_copy(CLEAN_SHUTDOWN, || self.mark_clean(epoch))
+            }
+            _ => Ok(()),
+        }
     }
 
     /// When the last run ended, if it did so cleanly. [`LogDir::begin`] forgets it.
@@ -114,12 +124,12 @@ impl LogDir {
         let kept = &last[(last.len() + 1).saturating_sub(MAX_REGISTERING)..];
         let own = format!("{REGISTERING}={incarnation}");
         let lines: Vec<&str> = before.iter().chain(kept).copied().chain([&*own]).collect();
-        self.still_a_copy(|| self.replace(RUNNING, &(lines.join("\n") + "\n")))
+        self.still_a_copy(RUNNING, || self.replace(RUNNING, &(lines.join("\n") + "\n")))
     }
 
-    /// Lets `mark` write the file `running` so that [`LogDir::is_copy`] does not change.
-    fn still_a_copy(&self, mark: impl FnOnce() -> Result<(), Error>) -> Result<(), Error> {
-        let (is_copy, path) = (self.is_copy(), self.root.join(RUNNING));
+    /// Lets `mark` write the `file` so that [`LogDir::is_copy`] does not change.
+    fn still_a_copy(&self, file: &str, mark: impl FnOnce() -> Result<(), Error>) -> Result<(), Error> {
+        let (is_copy, path) = (self.is_copy(), self.root.join(file));
         mark()?;
         let backdate = || self.fs.open(&path, Open::Existing)?.set_modified(0);
         if is_copy { backdate().map_err(Error::io("update", &path)) } else { Ok(()) }

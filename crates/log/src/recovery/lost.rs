@@ -35,25 +35,6 @@ impl Segment {
 }
 
 impl Log {
-    /// Asks for each gap between two segments whether it `is_lost` rather than compacted, and writes the summary.
-    #[deprecated = "`Log::recover` marks lost segments"]
-    pub fn mark_lost(&mut self, is_lost: impl Fn(Range<Offset>) -> bool, now_ms: i64) -> Result<(), Error> {
-        for gap in self.gaps()?.into_iter().filter(|it| is_lost(it.clone())) {
-            self.mark_gap(gap.clone(), now_ms);
-            if !self.has_snapshot_from(gap.end) {
-                self.check_not_lost(self.segment_of(gap.start))?;
-            }
-        }
-        self.summarize();
-        Ok(())
-    }
-
-    /// Fails if a segment is lost.
-    #[deprecated = "`Log::recover` decides about lost segments"]
-    pub fn check_none_lost(&self) -> Result<(), Error> {
-        (0..self.segments.len()).try_for_each(|at| self.check_not_lost(at))
-    }
-
     /// The gaps between segments from the log start offset to the log end offset, newest first.
     pub(super) fn gaps(&self) -> Result<Vec<Range<Offset>>, Error> {
         let mut gaps = Vec::new();

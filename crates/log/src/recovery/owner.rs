@@ -10,7 +10,6 @@ use crate::scrub::OtherReplicas;
 
 /// What the owner of a log knows beyond its files.
 #[derive(Clone, Copy)]
-#[non_exhaustive]
 pub struct Owner<'a> {
     /// The replica's place in the metadata.
     pub standing: Standing,
@@ -18,7 +17,6 @@ pub struct Owner<'a> {
     pub policy: Policy,
     /// The high watermark of the checkpoint.
     pub high_watermark: Offset,
-    /// Reads the other replicas.
     pub others: &'a OtherReplicas<'a>,
     /// Reads the leader alone, as the others may wait for this replica.
     pub leader: &'a OtherReplicas<'a>,
@@ -39,7 +37,6 @@ pub struct Owner<'a> {
 /// Why a log did not open, and what its owner does about that.
 #[derive(Debug, thiserror::Error)]
 #[error("{error}")]
-#[non_exhaustive]
 pub struct Refusal {
     /// The damage, or the fault of the disk.
     pub error: Error,

@@ -5,7 +5,6 @@ macro_rules! flaws {
     ($(#[doc = $doc:literal] $name:ident,)*) => {
         /// What a survey of a log can find.
         #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-        #[non_exhaustive]
         pub enum Flaw {
             $(#[doc = $doc] $name,)*
         }
@@ -42,13 +41,13 @@ flaws! {
     RemovedBeginning,
     /// Another old segment is short or missing.
     MissingSegment,
-    /// The same, and its size is unknown.
+    /// As [`Self::MissingSegment`], and its size is unknown.
     LostSegment,
     /// There is a gap, and no `segment-summary`.
     Gap,
-    /// The same in a compacted log.
+    /// As [`Self::Gap`], in a compacted log.
     CompactedGap,
-    /// The same after a loss of power.
+    /// As [`Self::CompactedGap`], after a loss of power.
     CompactedGapAfterPowerLoss,
     /// The log begins after the end of tiered storage.
     GapAfterTier,
@@ -60,7 +59,6 @@ flaws! {
 
 /// What the metadata says about a replica.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Standing {
     /// The partition has no other replica.
     OnlyCopy,
@@ -74,7 +72,6 @@ pub enum Standing {
 
 /// The values of `milena.log.damage`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Policy {
     /// Take what is missing from other replicas.
     Refetch,
@@ -86,7 +83,6 @@ pub enum Policy {
 
 /// What is known of the other replicas.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Others {
     /// Nothing yet.
     NotAsked,
@@ -102,7 +98,6 @@ pub enum Others {
 
 /// What is done.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Step {
     /// Take the log as it is.
     Accept,

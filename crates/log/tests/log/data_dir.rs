@@ -212,6 +212,18 @@ fn the_clean_marker_is_kafkas_and_an_empty_one_counts() {
 }
 
 #[test]
+fn start_that_opens_no_log_leaves_the_last_run_as_it_was() {
+    let fs = MemoryFs::new();
+    let dir = open(&fs);
+    dir.mark_running(41).unwrap();
+    dir.undo_begin(&dir.begin().unwrap()).unwrap();
+    assert_eq!(ended(&dir), (LastShutdown::ProcessCrash, Some(41)));
+    dir.mark_clean(42).unwrap();
+    dir.undo_begin(&dir.begin().unwrap()).unwrap();
+    assert_eq!(ended(&dir), (LastShutdown::Clean, Some(42)));
+}
+
+#[test]
 fn directories_are_told_apart_by_name() {
     let fs = MemoryFs::new();
     let dir = open(&fs);

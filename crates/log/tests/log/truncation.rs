@@ -162,7 +162,10 @@ fn an_epoch_that_a_truncation_leaves_behind_is_answered_wrong() {
         log.epochs().latest().0
     };
     assert_eq!(
-        (latest(), milena_bug_switches::with(Some(milena_bug_switches::Bug::KeepEpochsAfterTruncation), latest)),
+        (
+            latest(),
+            milena_bug_switches::with(Some(milena_bug_switches::Bug::KeepEpochsAfterTruncation), latest)
+        ),
         (0, 5)
     );
 }

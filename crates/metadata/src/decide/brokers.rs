@@ -5,7 +5,6 @@
 
 use std::collections::BTreeSet;
 
-use milena_levels::Ability;
 use milena_wire::Uuid;
 
 use crate::decide::broker_lists::BrokerList;
@@ -107,8 +106,7 @@ pub fn register(
     if image.controller(request.id).is_some() {
         records.push(Record::ControllerUnregistered(ControllerUnregistered { id: request.id }));
     }
-    if before.is_none() && !is_imported && image.topic_count() > 0 && image.level().allows(Ability::Balancing)
-    {
+    if before.is_none() && !is_imported && image.topic_count() > 0 {
         records.extend(BrokerList::Fill.change(image, &[request.id], &[]));
     }
     let is_gone = |broker: &&Broker| {

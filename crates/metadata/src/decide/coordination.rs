@@ -24,7 +24,6 @@ pub const MIN_RACKS: usize = 3;
 
 /// What the leader of `coordination` knows besides the metadata.
 #[derive(Debug, Default)]
-#[non_exhaustive]
 pub struct Membership {
     /// The voters of `coordination`.
     pub voters: BTreeSet<BrokerId>,

@@ -20,7 +20,6 @@ const PARTITIONS_PER_TOPIC: usize = 10;
 
 /// What becomes of the records of a topic that is removed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Removal {
     /// They stay for the undo, if the cluster has one.
     Keep {

@@ -140,7 +140,3 @@ fn step_out(change: &mut PartitionChange<'_>, id: BrokerId) {
     change.isr.retain(|member| *member != id);
     change.unclean_shutdown = Some(id);
 }
-
-/// The name of [`found_corrupt`] in release 0.5.0.
-#[doc(hidden)]
-pub use self::found_corrupt as found_rotten;

@@ -23,34 +23,6 @@ pub struct Feature {
     pub initial: i16,
 }
 
-impl Feature {
-    /// Whether a cluster at `level` may use it. It gets its initial level as soon as it may.
-    #[deprecated = "use `max_at`"]
-    pub fn is_unlocked(&self, level: Level) -> bool {
-        self.max_at(level) > 0
-    }
-
-    /// Its highest level in a cluster at `level`.
-    pub fn max_at(&self, level: Level) -> i16 {
-        let is_allowed = |it: &i16| self.record(*it).ability().is_none_or(|ability| level.allows(ability));
-        (self.min..=self.max).rfind(is_allowed).unwrap_or(self.min)
-    }
-
-    fn initial_at(&self, level: Level) -> i16 {
-        self.initial.min(self.max_at(level))
-    }
-
-    /// What changes when the cluster rises to `level`. A feature that an operator has lowered stays as it is.
-    fn raised(&self, image: &Image, level: Level) -> Option<Record> {
-        let (before, after) = (self.initial_at(image.level()), self.initial_at(level));
-        (after > before && image.feature(self.name) == before).then(|| self.record(after))
-    }
-
-    fn record(&self, level: i16) -> Record {
-        Record::FeatureSet(FeatureSet { name: self.name.to_owned(), level })
-    }
-}
-
 /// The features of this release. A level is listed only if all that it promises to clients is implemented.
 pub static SUPPORTED: &[Feature] = &[
     // KIP-966 eligible leader replicas: the records have had them since the first release.
@@ -69,16 +41,15 @@ pub const KRAFT: Feature = Feature { name: "kraft.version", min: 0, max: 1, init
 
 /// Gives the cluster its id and its features' first levels. Does nothing to a cluster that has an id.
 ///
-/// `level` is the newest one that all founders know. It is `None` if a founder runs a release without levels.
-pub fn format(image: &Image, cluster_id: &str, level: Option<Level>) -> Decision<()> {
+/// `level` is the newest one that all founders know.
+pub fn format(image: &Image, cluster_id: &str, level: Level) -> Decision<()> {
     if image.cluster_id().is_some() {
         return Decision::unchanged(());
     }
     let mut records = vec![Record::ClusterFormatted(ClusterFormatted { cluster_id: cluster_id.to_owned() })];
-    let first = level.unwrap_or(Level::FIRST);
-    let used = SUPPORTED.iter().filter(|it| it.initial_at(first) != 0);
-    records.extend(used.map(|it| it.record(it.initial_at(first))));
-    records.extend(level.map(upgrade::finalized));
+    records
+        .extend(SUPPORTED.iter().map(|it| FeatureSet { name: it.name.to_owned(), level: it.initial }.into()));
+    records.push(upgrade::finalized(level));
     Decision { records, answer: () }
 }
 
@@ -110,7 +81,6 @@ impl UpgradeType {
 /// A level wanted.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FeatureUpdate {
-    /// The feature.
     pub name: String,
     /// The level; 0 takes it off the finalized list.
     pub level: i16,
@@ -131,7 +101,6 @@ pub fn update(
     for update in updates {
         if update.name == milena_levels::FEATURE {
             records.extend(upgrade::raise(image, members, update)?);
-            records.extend(SUPPORTED.iter().filter_map(|it| it.raised(image, Level(update.level))));
             continue;
         }
         if update.name == KRAFT.name {
@@ -171,9 +140,6 @@ fn check(image: &Image, node: BrokerId, update: &FeatureUpdate) -> Result<(), Re
         }
         Some(feature) if !(feature.min..=feature.max).contains(&update.level) => {
             format!("Local controller {node} only supports versions {}-{}", feature.min, feature.max)
-        }
-        Some(feature) if update.level > feature.max_at(image.level()) => {
-            "Earlier releases do not support this feature. It is enabled by milena cluster upgrade finalize.".to_owned()
         }
         _ if update.level < current && update.upgrade == UpgradeType::Upgrade => {
             "Can't downgrade the version of this feature without setting the upgrade type to either safe or unsafe \

@@ -10,7 +10,6 @@ use std::collections::BTreeMap;
 
 use milena_bug_switches::{Bug, is_on};
 use milena_config::{BrokerConfig, TopicConfig};
-use milena_levels::Ability;
 use milena_records::{LeaderEpoch, Offset};
 use milena_wire::Uuid;
 
@@ -39,7 +38,7 @@ pub fn candidates(image: &Image, partition: &Partition) -> Vec<BrokerId> {
         partition.replicas.contains(id) && !partition.is_lost(*id) && image.broker(*id).is_some()
     };
     let candidates: Vec<_> = partition.last_known_elr.iter().copied().filter(is_there).collect();
-    if candidates.len() > 1 && image.level().allows(Ability::SelfRepair) { candidates } else { Vec::new() }
+    if candidates.len() > 1 { candidates } else { Vec::new() }
 }
 
 /// Adds to the registration of a broker that has crashed or stopped: its partitions compare their logs if no other

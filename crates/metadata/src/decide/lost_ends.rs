@@ -4,9 +4,6 @@
 //! that ends its recovery also notes where its log ends. The group coordinator lowers the offsets beyond that end, and then
 //! removes the note. So producers do not wait for the coordinator, and no crash forgets a loss.
 
-use std::ops::Bound;
-
-use milena_levels::Level;
 use milena_records::{LeaderEpoch, Offset};
 use milena_wire::Uuid;
 
@@ -14,12 +11,11 @@ use crate::decide::Decision;
 use crate::decide::recovery::SKIPPED_EPOCHS;
 use crate::election::PartitionChange;
 use crate::mirror::MirrorState;
-use crate::records::{ImportNoteSet, LOST_END, PartitionSet};
+use crate::records::{NoteSet, PartitionSet};
 use crate::{BrokerId, Image, Partition, Record, Topic};
 
 /// A log that may have been longer before a leader epoch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct LostEnd {
     /// Stored id of the topic.
     pub topic: Uuid,
@@ -32,20 +28,9 @@ pub struct LostEnd {
 }
 
 impl Image {
-    /// Whether a recovering leader must report its log end before it serves clients.
-    pub fn notes_lost_ends(&self) -> bool {
-        self.level() >= Level::JOURNALS
-    }
-
     /// The losses that the group coordinator has not handled yet.
     pub fn lost_ends(&self) -> impl Iterator<Item = LostEnd> {
-        let notes = self.import_notes.range::<_, str>((Bound::Included(LOST_END), Bound::Unbounded));
-        notes.map_while(|(key, value)| parse(key, value))
-    }
-
-    fn lost_end(&self, topic: Uuid, index: i32) -> Option<LostEnd> {
-        let key = key(topic, index);
-        parse(&key, self.import_note(&key)?)
+        self.lost_ends.values().copied()
     }
 }
 
@@ -57,7 +42,7 @@ pub fn recover_doubtful(
     doubts: impl Fn(&Topic, i32) -> bool,
     decision: &mut Decision<()>,
 ) {
-    if !image.notes_lost_ends() || image.broker(id).is_none() {
+    if image.broker(id).is_none() {
         return;
     }
     let image = decision.preview(image);
@@ -74,7 +59,7 @@ pub fn recover_doubtful(
 /// Raises the leader epochs in `records` past those that were used after a backup was made. Running clients ignore metadata
 /// with a lower epoch than they have seen.
 pub fn skip_epochs(image: &Image, records: &mut [Record]) {
-    for record in records.iter_mut().filter(|_| image.notes_lost_ends()) {
+    for record in records {
         if let Record::PartitionSet(PartitionSet { topic, partition, .. }) = record
             && !is_mirrored(image, *topic)
         {
@@ -91,36 +76,28 @@ pub fn note(image: &Image, records: &[Record], end_of: impl Fn(Uuid, i32) -> Opt
         let serves = partition.leader.is_some() && !partition.recovering && !is_mirrored(image, *topic);
         let end = end_of(*topic, *index).filter(|_| serves)?;
         // The coordinator may not have handled an earlier loss.
-        let end = image.lost_end(*topic, *index).map_or(end, |earlier| earlier.end.min(end));
-        let value = Some(format!("{} {}", partition.leader_epoch.0, end.0));
-        Some(ImportNoteSet { key: key(*topic, *index), value }.into())
+        let end = image.lost_ends.get(&(*topic, *index)).map_or(end, |earlier| earlier.end.min(end));
+        Some(
+            NoteSet::LostEnd(LostEnd {
+                topic: *topic,
+                index: *index,
+                leader_epoch: partition.leader_epoch,
+                end,
+            })
+            .into(),
+        )
     };
-    records.iter().filter(|_| image.notes_lost_ends()).filter_map(note).collect()
+    records.iter().filter_map(note).collect()
 }
 
 /// Removes the notes of handled losses, unless their logs have lost records again.
 pub fn forget(image: &Image, handled: &[LostEnd]) -> Decision<()> {
-    let unchanged = handled.iter().filter(|it| image.lost_end(it.topic, it.index) == Some(**it));
-    let records = unchanged.map(|it| ImportNoteSet { key: key(it.topic, it.index), value: None }.into());
+    let unchanged = handled.iter().filter(|it| image.lost_ends.get(&(it.topic, it.index)) == Some(it));
+    let records = unchanged.map(|it| NoteSet::LostEndHandled { topic: it.topic, index: it.index }.into());
     Decision { records: records.collect(), answer: () }
 }
 
 /// A mirror copies lost records again at the same offsets.
 fn is_mirrored(image: &Image, topic: Uuid) -> bool {
     image.mirrors().topic(topic).is_some_and(|it| it.state != MirrorState::Promoted)
-}
-
-fn key(topic: Uuid, index: i32) -> String {
-    format!("{LOST_END}{topic}.{index}")
-}
-
-fn parse(key: &str, value: &str) -> Option<LostEnd> {
-    let ((topic, index), (epoch, end)) =
-        (key.strip_prefix(LOST_END)?.split_once('.')?, value.split_once(' ')?);
-    Some(LostEnd {
-        topic: topic.parse().ok()?,
-        index: index.parse().ok()?,
-        leader_epoch: LeaderEpoch(epoch.parse().ok()?),
-        end: Offset(end.parse().ok()?),
-    })
 }

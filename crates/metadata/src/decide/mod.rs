@@ -17,6 +17,7 @@ pub mod deletions;
 pub mod directories;
 pub mod elect;
 pub mod features;
+pub mod floor;
 pub mod founding;
 pub mod isr;
 pub mod longest_log;
@@ -52,7 +53,6 @@ use crate::{Image, Partition, PartitionEpoch, Record};
 pub struct Decision<T> {
     /// The changes; none if there is nothing to do, and then the answer can be sent at once.
     pub records: Vec<Record>,
-    /// The answer.
     pub answer: T,
 }
 
@@ -67,12 +67,6 @@ impl<T> Decision<T> {
     pub fn preview(&self, image: &Image) -> Image {
         image.with(image.index(), &self.records)
     }
-
-    /// The name of [`Self::preview`] in release 0.5.0.
-    #[doc(hidden)]
-    pub fn foresee(&self, image: &Image) -> Image {
-        self.preview(image)
-    }
 }
 
 /// Source of randomness: returns 64 random bits at each call.
@@ -80,7 +74,7 @@ impl<T> Decision<T> {
 /// Topic ids must be unique over all time, so in production it is the system's generator.
 pub type Random<'a> = &'a mut dyn FnMut() -> u64;
 
-/// The same leader in a later epoch.
+/// The present leader in a later epoch.
 fn in_epoch(topic: Uuid, index: i32, partition: &Partition, leader_epoch: LeaderEpoch) -> Record {
     let partition_epoch = PartitionEpoch(partition.partition_epoch.0 + 1);
     PartitionSet { topic, index, partition: Partition { leader_epoch, partition_epoch, ..partition.clone() } }

@@ -1,7 +1,6 @@
 //! CreatePartitions (37). Also the rules for replicas that a client assigns.
 
 use milena_config::{BrokerConfig, TopicConfig};
-use milena_levels::Ability;
 
 use crate::decide::budgets::BudgetCheck;
 use crate::decide::topics::MAX_PARTITIONS;
@@ -103,7 +102,7 @@ pub(super) fn create_one(
                 None => Refusal::NoActiveReplica { wanted: replication as i16 },
             });
         }
-        let assigned_manually = request.assignments.is_some() && image.level().allows(Ability::Balancing);
+        let assigned_manually = request.assignments.is_some();
         let partition =
             Partition { assigned_manually, leader_epoch, ..Partition::new(replicas, isr, min_isr) };
         added.push(Record::PartitionSet(PartitionSet { topic: topic.id, index, partition }));

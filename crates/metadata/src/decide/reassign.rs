@@ -4,7 +4,6 @@
 //! ([`crate::election`]).
 
 use milena_config::BrokerConfig;
-use milena_levels::Ability;
 
 use crate::decide::{Decision, elect, partitions};
 use crate::election::{Election, PartitionChange};
@@ -55,7 +54,7 @@ fn alter_one(
     let mut change = PartitionChange::new(partition, &is_active);
     // The client takes the partition over from the balancer, also by cancelling its move.
     if wanted.replicas.is_some() || partition.moving.is_some() {
-        change.assigned_manually = image.level().allows(Ability::Balancing);
+        change.assigned_manually = true;
         change.moving = None;
     }
     match &wanted.replicas {
@@ -132,7 +131,6 @@ pub(super) fn retarget(change: &mut PartitionChange<'_>, target: &[BrokerId]) {
 /// A reassignment under way.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Ongoing {
-    /// Name of the topic.
     pub name: String,
     /// Number of the partition.
     pub index: i32,

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 
-use milena_levels::Ability;
 use milena_records::LeaderEpoch;
 use milena_wire::Uuid;
 
@@ -108,7 +107,7 @@ pub fn allocate_distant_producer_ids(
     let first = from + (1 << 32) + i64::from(random);
     let mut records = vec![ProducerIdsAllocated { next: first + PRODUCER_ID_BLOCK }.into()];
     // Otherwise a later mirror would count the skipped ids as given out, and forget the source's producers with them.
-    if image.mirrors.shared_ids_below.is_none() && image.level().allows(Ability::Mirrors) {
+    if image.mirrors.shared_ids_below.is_none() {
         records.push(ProducerIdsMoved { from }.into());
     }
     Ok(Decision { records, answer: first })

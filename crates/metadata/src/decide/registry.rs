@@ -1,18 +1,13 @@
 //! The stages of the schema registry.
 
-use milena_levels::Ability;
-
 use super::Decision;
 use crate::Image;
 use crate::records::RegistryStageSet;
 use crate::registry::RegistryStage;
 
-/// Lets the brokers of a new cluster open the usual ports for schemas and records, if its level allows it.
+/// Lets the brokers of a new cluster open the usual ports for schemas and records.
 pub fn open_ports(image: &Image) -> Decision<()> {
-    set(
-        image,
-        RegistryStage { opens_ports: image.level().allows(Ability::Schemas), ..image.registry().clone() },
-    )
+    set(image, RegistryStage { opens_ports: true, ..image.registry().clone() })
 }
 
 /// Names the founders of the Raft group, unless it has some.
@@ -30,10 +25,10 @@ pub fn formed(image: &Image) -> Decision<()> {
     set(image, RegistryStage { is_formed: true, ..image.registry().clone() })
 }
 
-/// Keeps the ids up to `last` for schemas of another cluster, if the level allows it. This forms no Raft group.
+/// Keeps the ids up to `last` for schemas of another cluster. This forms no Raft group.
 pub fn reserve_ids(image: &Image, last: i32) -> Decision<()> {
     match image.registry() {
-        stage if last > stage.reserved_ids && image.level().allows(Ability::Transfers) => {
+        stage if last > stage.reserved_ids => {
             set(image, RegistryStage { reserved_ids: last, ..stage.clone() })
         }
         _ => Decision::unchanged(()),

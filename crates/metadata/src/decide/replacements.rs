@@ -4,19 +4,15 @@
 //! The command that restores the topic also leaves a note. The group coordinator marks the groups, removes their members,
 //! and then removes the note. Until then the topic takes no commit.
 
-use std::ops::Bound;
-
-use milena_levels::Level;
 use milena_wire::Uuid;
 
 use crate::decide::Decision;
 use crate::deletion::Deletion;
-use crate::records::{ImportNoteSet, REPLACEMENT};
+use crate::records::NoteSet;
 use crate::{Image, Record};
 
 /// A restored topic whose name another topic has had since its deletion.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Replacement {
     /// Stored id of the restored topic.
     pub topic: Uuid,
@@ -30,21 +26,18 @@ pub struct Replacement {
 impl Image {
     /// The replacements that the group coordinator has not handled yet.
     pub fn replacements(&self) -> impl Iterator<Item = Replacement> {
-        let notes = self.import_notes.range::<_, str>((Bound::Included(REPLACEMENT), Bound::Unbounded));
-        notes.map_while(|(key, value)| parse(key, value))
+        self.replacements.values().cloned()
     }
 
     /// Whether the topic is one of those.
     pub fn is_replacing(&self, topic: Uuid) -> bool {
-        self.import_note(&key(topic)).is_some()
+        self.replacements.contains_key(&topic)
     }
 }
 
 /// The note that belongs into the command of a restore. A later one in the same command overrides it.
-pub fn note(image: &Image, topic: Uuid, replaced: Uuid, bounds: &[(i64, i64)]) -> Option<Record> {
-    let bounds = bounds.iter().map(|(start, end)| format!(" {start}:{end}"));
-    let value = Some(format!("{replaced}{}", String::from_iter(bounds)));
-    (image.level() >= Level::RESTORES).then(|| ImportNoteSet { key: key(topic), value }.into())
+pub fn note(topic: Uuid, replaced: Uuid, bounds: Vec<(i64, i64)>) -> Record {
+    NoteSet::Replacement(Replacement { topic, replaced, bounds }).into()
 }
 
 /// The note for a restore as `name`, if another topic has had that name last. One that is no longer kept is known only
@@ -53,26 +46,12 @@ pub(super) fn note_for(image: &Image, restored: &Deletion, name: &str) -> Option
     let kept = image.deletions().into_iter().rfind(|(it, _)| it.name == name).map(|it| it.0.id);
     let replaced =
         [kept, image.deleted_epochs.last_of(name)].into_iter().flatten().find(|it| *it != restored.id)?;
-    note(image, restored.id, replaced, &[])
+    Some(note(restored.id, replaced, Vec::new()))
 }
 
 /// Removes the note of a handled replacement, unless the topic was restored again.
 pub fn forget(image: &Image, handled: &Replacement) -> Decision<()> {
-    let is_unchanged = image.replacements().any(|it| it == *handled);
-    let record = is_unchanged.then(|| ImportNoteSet { key: key(handled.topic), value: None }.into());
+    let is_unchanged = image.replacements.get(&handled.topic) == Some(handled);
+    let record = is_unchanged.then(|| NoteSet::ReplacementHandled { topic: handled.topic }.into());
     Decision { records: Vec::from_iter(record), answer: () }
-}
-
-fn key(topic: Uuid) -> String {
-    format!("{REPLACEMENT}{topic}")
-}
-
-fn parse(key: &str, value: &str) -> Option<Replacement> {
-    let (topic, mut words) = (key.strip_prefix(REPLACEMENT)?.parse().ok()?, value.split(' '));
-    let bound = |word: &str| word.split_once(':').and_then(|it| it.0.parse().ok().zip(it.1.parse().ok()));
-    Some(Replacement {
-        topic,
-        replaced: words.next()?.parse().ok()?,
-        bounds: words.map(bound).collect::<Option<_>>()?,
-    })
 }

@@ -4,9 +4,7 @@
 use std::borrow::Cow;
 
 use milena_config::{BrokerConfig, DEFAULT_MIN_ISR, Overrides};
-use milena_levels::Ability;
 
-use crate::decide::upgrade::awaits_founder;
 use crate::{Broker, BrokerId, Image, Record};
 
 const REPLICATION: &str = "default.replication.factor";
@@ -19,8 +17,7 @@ const IN_SYNC: &str = "2";
 pub(super) fn with_founders<'a>(image: &'a Image, config: &BrokerConfig) -> Cow<'a, Image> {
     let voters = config.quorum().voters.iter().map(|it| BrokerId(it.id));
     let (present, late): (Vec<_>, Vec<_>) = voters.partition(|id| image.broker(*id).is_some());
-    let is_founding =
-        awaits_founder(image) || image.topic_count() == 0 || late.iter().any(|id| image.awaits(*id));
+    let is_founding = image.topic_count() == 0 || late.iter().any(|id| image.awaits(*id));
     let are_brokers = image.controllers().next().is_none() && present.len() > late.len();
     match image.brokers().next() {
         Some(known)
@@ -55,8 +52,7 @@ pub(super) fn keep_minimum(
     let replicas = image.topic(topic).and_then(|it| it.partition(0)).map_or(0, |it| it.target().len());
     let is_removed = now.get(MIN_ISR).is_some_and(|it| it == IN_SYNC) && !next.contains_key(MIN_ISR);
     if now.contains_key(DEFAULT_MIN_ISR) || (is_removed && applies(config, replicas)) {
-        let name = if image.level().allows(Ability::DefaultMinIsr) { DEFAULT_MIN_ISR } else { MIN_ISR };
-        next.insert(name.to_owned(), IN_SYNC.to_owned());
+        next.insert(DEFAULT_MIN_ISR.to_owned(), IN_SYNC.to_owned());
     }
 }
 

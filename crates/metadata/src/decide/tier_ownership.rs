@@ -1,6 +1,5 @@
 //! Changes of the ownership of a store. Below the level for them, these decisions change nothing.
 
-use milena_levels::Ability;
 use milena_wire::Uuid;
 
 use super::Decision;
@@ -11,7 +10,7 @@ use crate::{BrokerId, Image, Record, Topic};
 /// Renews the claim, unless another broker has done so since it was `checked` against the store.
 pub fn renew(image: &Image, checked: Option<Claim>, random: u64) -> Decision<()> {
     let next = Claim { sequence: checked.map_or(0, |it| it.sequence) + 1, random };
-    decision(image, (image.tiers().ownership().claim == checked).then_some(TierOwnershipSet::Claim(next)))
+    decision((image.tiers().ownership().claim == checked).then_some(TierOwnershipSet::Claim(next)))
 }
 
 /// Changes what a broker has noted.
@@ -19,7 +18,7 @@ pub fn note(image: &Image, id: BrokerId, change: impl FnOnce(&mut TierBroker)) -
     let before = image.tiers().ownership().brokers.get(&id).cloned().unwrap_or_default();
     let mut next = before.clone();
     change(&mut next);
-    decision(image, (next != before).then(|| TierOwnershipSet::Broker(id, next.into())))
+    decision((next != before).then(|| TierOwnershipSet::Broker(id, next.into())))
 }
 
 /// Notes other store ids whose objects the cluster uses.
@@ -27,12 +26,12 @@ pub fn inherit(image: &Image, ids: &[Uuid]) -> Decision<()> {
     let tiers = image.tiers();
     let new =
         ids.iter().filter(|id| tiers.store_id() != Some(**id) && !tiers.ownership().earlier.contains_key(id));
-    decision(image, new.map(|id| TierOwnershipSet::Earlier(*id, Some(false))))
+    decision(new.map(|id| TierOwnershipSet::Earlier(*id, Some(false))))
 }
 
 /// Sets whether an earlier store id is adopted; `None` forgets it.
-pub fn set_earlier(image: &Image, id: Uuid, is_adopted: Option<bool>) -> Decision<()> {
-    decision(image, [TierOwnershipSet::Earlier(id, is_adopted)])
+pub fn set_earlier(id: Uuid, is_adopted: Option<bool>) -> Decision<()> {
+    decision([TierOwnershipSet::Earlier(id, is_adopted)])
 }
 
 /// Whether all live brokers have lost the store. If only some have, their settings or mounts are wrong.
@@ -57,7 +56,7 @@ pub fn leave(image: &Image, left: Uuid, drawn: Uuid) -> Decision<()> {
     let moved = ownership.brokers.iter().map(|(id, it)| {
         TierOwnershipSet::Broker(*id, TierBroker { location: Default::default(), ..it.clone() }.into())
     });
-    decision(image, earlier.chain(moved).map(Record::from).chain([TierStoreSet(drawn).into()]))
+    decision(earlier.chain(moved).map(Record::from).chain([TierStoreSet(drawn).into()]))
 }
 
 /// Whether a replica may still have to copy records of a topic from the store.
@@ -71,7 +70,6 @@ pub(super) fn is_recalled(image: &Image, topic: &Topic) -> bool {
     })
 }
 
-fn decision(image: &Image, records: impl IntoIterator<Item = impl Into<Record>>) -> Decision<()> {
-    let allowed = records.into_iter().filter(|_| image.level().allows(Ability::Transfers));
-    Decision { records: allowed.map(Into::into).collect(), answer: () }
+fn decision(records: impl IntoIterator<Item = impl Into<Record>>) -> Decision<()> {
+    Decision { records: records.into_iter().map(Into::into).collect(), answer: () }
 }

@@ -23,13 +23,11 @@ const EPOCH_MARGIN: i32 = 1_000;
 /// A leader's wish to replace a partition's pointer.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TierCommit {
-    /// The topic.
     pub topic: Uuid,
     /// The epoch in which it leads.
     pub leader_epoch: LeaderEpoch,
     /// The manifest that the new one continues; empty for the first.
     pub previous: String,
-    /// The new pointer.
     pub pointer: Arc<TierPointer>,
 }
 
@@ -60,11 +58,9 @@ pub fn set_store_id(image: &Image, drawn: Uuid) -> Decision<Uuid> {
     image.tiers().store_id().map_or_else(set, Decision::unchanged)
 }
 
-/// Whether a topic may have a folder. Below level 10 a mirrored one waits for its promotion.
+/// Whether a topic may have a folder.
 pub fn may_upload(image: &Image, topic: Uuid) -> bool {
     image.topic_by_id(topic).is_some_and(|it| !it.is_internal())
-        && (image.mirrors().unpromoted(topic).is_none()
-            || image.level().allows(milena_levels::Ability::Transfers))
 }
 
 /// Whether a topic has `remote.storage.enable`, for which brokers have no default.

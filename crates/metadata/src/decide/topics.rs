@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use milena_config::{BrokerConfig, Overrides, TopicConfig};
-use milena_levels::Ability;
 use milena_wire::Uuid;
 
 use crate::decide::budgets::BudgetCheck;
@@ -18,7 +17,6 @@ pub const MAX_PARTITIONS: usize = 10_000;
 /// A topic to create.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct NewTopic {
-    /// Its name.
     pub name: String,
     /// Number of partitions; -1 for the broker's default.
     pub partitions: i32,
@@ -67,9 +65,7 @@ impl NewTopic {
 /// What was created.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CreatedTopic {
-    /// Its id.
     pub id: Uuid,
-    /// Number of partitions.
     pub partitions: i32,
     /// Replicas of each.
     pub replication_factor: i16,
@@ -138,7 +134,7 @@ pub(super) fn create_one(
     random: Random<'_>,
 ) -> Result<CreatedTopic, Refusal> {
     check_name(image, &topic.name, unified)?;
-    let mut overrides = check_configs(image, topic, config)?;
+    let mut overrides = check_configs(topic, config)?;
     let is_default = topic.assignments.is_empty() && topic.replication_factor == -1;
     let with_founders = is_default.then(|| safe_default::with_founders(image, config));
     let image = with_founders.as_deref().unwrap_or(image);
@@ -199,7 +195,7 @@ pub(super) fn check_name(
     }
 }
 
-fn check_configs(image: &Image, topic: &NewTopic, config: &BrokerConfig) -> Result<Overrides, Refusal> {
+fn check_configs(topic: &NewTopic, config: &BrokerConfig) -> Result<Overrides, Refusal> {
     let nulls: Vec<String> =
         topic.configs.iter().filter(|(_, value)| value.is_none()).map(|(name, _)| name.clone()).collect();
     if !nulls.is_empty() {
@@ -207,10 +203,7 @@ fn check_configs(image: &Image, topic: &NewTopic, config: &BrokerConfig) -> Resu
     }
     let mut overrides = configs::all_stored(&Resource::Topic(topic.name.clone()), &topic.configs)?;
     configs::check_lengths(overrides.values())?;
-    if config.tier_default()
-        && image.level().allows(Ability::TieredStorage)
-        && !names::is_internal(&topic.name)
-    {
+    if config.tier_default() && !names::is_internal(&topic.name) {
         let mut tiered = overrides.clone();
         tiered.entry("remote.storage.enable".to_owned()).or_insert_with(|| "true".to_owned());
         // A default refuses no topic, such as a compacted one.
@@ -276,10 +269,9 @@ fn lay_out_assigned(image: &Image, topic: &NewTopic, min_isr: i32) -> Result<Vec
         if isr.is_empty() {
             return Err(Refusal::InactiveAssignment(*index));
         }
-        let assigned_manually = image.level().allows(Ability::Balancing);
         by_index.insert(
             *index,
-            Partition { assigned_manually, ..Partition::new(replicas.clone(), isr, min_isr) },
+            Partition { assigned_manually: true, ..Partition::new(replicas.clone(), isr, min_isr) },
         );
     }
     if !by_index.keys().copied().eq(0..by_index.len() as i32) {
@@ -381,7 +373,3 @@ fn find_to_delete<'a>(
     };
     Ok(found)
 }
-
-/// The name of [`TopicToDelete`] in release 0.5.0.
-#[doc(hidden)]
-pub use self::TopicToDelete as DoomedTopic;

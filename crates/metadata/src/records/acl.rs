@@ -1,7 +1,7 @@
 //! Access control lists. Each entry is stored as `a/` and its message, so the key holds the whole entry.
 
 use bytes::Bytes;
-use milena_levels::{Ability, whole};
+use milena_levels::whole;
 use milena_security::{Acl, AclFields};
 use milena_state_machine::Changes;
 
@@ -15,10 +15,6 @@ pub struct AclAdded(pub Acl);
 
 impl Kind for AclAdded {
     type Message = proto::Acl;
-
-    fn ability(&self) -> Option<Ability> {
-        Some(if self.0.host.is_range() { Ability::Kafka44 } else { Ability::Security })
-    }
 
     fn to_message(&self) -> proto::Acl {
         to_message(&self.0)
@@ -40,10 +36,6 @@ pub struct AclRemoved(pub Acl);
 
 impl Kind for AclRemoved {
     type Message = proto::Acl;
-
-    fn ability(&self) -> Option<Ability> {
-        Some(Ability::Security)
-    }
 
     fn to_message(&self) -> proto::Acl {
         to_message(&self.0)

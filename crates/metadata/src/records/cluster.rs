@@ -1,7 +1,6 @@
 //! Cluster-wide values. Stored as `m/` and a name for each.
 
 use bytes::Bytes;
-use milena_levels::Ability;
 use milena_security::Secret;
 use milena_state_machine::Changes;
 
@@ -67,10 +66,6 @@ pub struct ClusterSecretSet(pub Secret);
 
 impl Kind for ClusterSecretSet {
     type Message = Vec<u8>;
-
-    fn ability(&self) -> Option<Ability> {
-        Some(Ability::Security)
-    }
 
     fn to_message(&self) -> Vec<u8> {
         self.0.expose().to_vec()

@@ -3,12 +3,11 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use milena_config::{Overrides, budgets, kind, tables};
-use milena_levels::{Ability, Level, whole};
+use milena_config::Overrides;
+use milena_levels::whole;
 use milena_state_machine::Changes;
 
 use super::{Kind, Record};
-use crate::decide::protection;
 use crate::stored::{DecodeError, encoded, proto, text};
 use crate::{Image, Resource};
 
@@ -17,7 +16,6 @@ use crate::{Image, Resource};
 pub struct ConfigSet {
     /// The resource that has the setting.
     pub resource: Resource,
-    /// Name of the setting.
     pub name: String,
     /// The text, or none for "removed".
     pub value: Option<String>,
@@ -25,53 +23,6 @@ pub struct ConfigSet {
 
 impl Kind for ConfigSet {
     type Message = proto::ConfigSet;
-
-    fn ability(&self) -> Option<Ability> {
-        let value = self.value.as_ref()?;
-        match self.resource {
-            _ if self.name == milena_config::DEFAULT_MIN_ISR => Some(Ability::DefaultMinIsr),
-            _ if self.name == protection::SETTING || self.name.starts_with("milena.undo.") => {
-                Some(Ability::Undo)
-            }
-            // An earlier release cannot read such a number.
-            _ if kind::with_suffix(value).is_some() && tables::is_double(&self.name) => Some(Ability::Import),
-            // An earlier release would refuse every further change of the group's settings.
-            Resource::Group(_)
-                if self.name == "streams.assignment.interval.ms"
-                    || milena_config::GroupConfig::is_streams_setting_of_4_4(&self.name) =>
-            {
-                Some(Ability::StreamsGroups)
-            }
-            Resource::Group(_) if self.name == "consumer.assignment.interval.ms" => {
-                Some(Ability::ConsumerGroups)
-            }
-            Resource::Group(_) if self.name == "share.assignment.interval.ms" => Some(Ability::ShareGroups),
-            Resource::Group(_) if self.name.starts_with("milena.share.") => Some(Ability::ShareQueues),
-            _ if self.name == "remote.storage.enable" => {
-                value.trim().eq_ignore_ascii_case("true").then_some(Ability::TieredStorage)
-            }
-            Resource::Topic(_)
-                if ["milena.tier.", "remote.copy.lag."].iter().any(|it| self.name.starts_with(it)) =>
-            {
-                Some(Ability::TieredStorage)
-            }
-            Resource::Topic(_) if milena_config::SchemaRules::has_setting(&self.name) => {
-                Some(Ability::Schemas)
-            }
-            _ if self.name == "max.decompressed.message.bytes" => Some(Ability::Kafka44),
-            Resource::Group(_) if self.name.ends_with(".assignor.offload.enable") => Some(Ability::Kafka44),
-            _ if self.name.starts_with("errors.deadletterqueue.") => Some(Ability::ShareGroups),
-            _ => self.name.starts_with("milena.balance.").then_some(Ability::Balancing),
-        }
-    }
-
-    fn level(&self) -> Level {
-        match self.value {
-            Some(_) if self.name.starts_with(budgets::PREFIX) => Level::TEAMS,
-            Some(_) if self.name == "internal.segment.bytes" => Level::FOUNDINGS,
-            _ => self.ability().map_or(Level::FIRST, Ability::level),
-        }
-    }
 
     fn to_message(&self) -> proto::ConfigSet {
         proto::ConfigSet {

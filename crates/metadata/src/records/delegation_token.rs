@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use milena_levels::{Ability, Level, whole};
+use milena_levels::whole;
 use milena_security::{DelegationToken, Principal};
 use milena_state_machine::Changes;
 
@@ -18,24 +18,11 @@ pub struct DelegationTokenSet(pub DelegationToken);
 /// A delegation token expired or was withdrawn.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DelegationTokenRemoved {
-    /// The token's id.
     pub id: String,
 }
 
 impl Kind for DelegationTokenSet {
     type Message = proto::DelegationToken;
-
-    fn ability(&self) -> Option<Ability> {
-        Some(Ability::DelegationTokens)
-    }
-
-    fn level(&self) -> Level {
-        if self.0.requester.has_unknown_groups() {
-            Level::RESTORES
-        } else {
-            Ability::DelegationTokens.level()
-        }
-    }
 
     fn to_message(&self) -> proto::DelegationToken {
         let token = &self.0;
@@ -79,10 +66,6 @@ impl Kind for DelegationTokenSet {
 
 impl Kind for DelegationTokenRemoved {
     type Message = String;
-
-    fn ability(&self) -> Option<Ability> {
-        Some(Ability::DelegationTokens)
-    }
 
     fn to_message(&self) -> String {
         self.id.clone()

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use milena_levels::{Ability, whole};
+use milena_levels::whole;
 use milena_state_machine::Changes;
 use milena_wire::Uuid;
 
@@ -19,10 +19,6 @@ pub struct TopicHidden(pub Deletion);
 
 impl Kind for TopicHidden {
     type Message = proto::TopicHidden;
-
-    fn ability(&self) -> Option<Ability> {
-        Some(Ability::Undo)
-    }
 
     fn to_message(&self) -> proto::TopicHidden {
         let Deletion { id, name, time_ms, sequence, folder, is_replaced, has_lost_replicas, markers } =
@@ -94,7 +90,6 @@ impl Kind for TopicHidden {
 /// A hidden topic exists again.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TopicRestored {
-    /// The topic's id.
     pub id: Uuid,
     /// Its name from now on.
     pub name: String,
@@ -102,10 +97,6 @@ pub struct TopicRestored {
 
 impl Kind for TopicRestored {
     type Message = proto::TopicCreated;
-
-    fn ability(&self) -> Option<Ability> {
-        Some(Ability::Undo)
-    }
 
     fn to_message(&self) -> proto::TopicCreated {
         proto::TopicCreated { id: self.id.0.to_vec(), name: self.name.clone() }

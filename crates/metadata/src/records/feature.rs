@@ -1,7 +1,7 @@
 //! Finalized features. Stored as `f/` and the feature's name, with its level in two bytes.
 
 use bytes::Bytes;
-use milena_levels::{Ability, Level};
+use milena_levels::Level;
 use milena_state_machine::Changes;
 
 use super::{Kind, Record};
@@ -22,6 +22,9 @@ pub const SHARE_VERSION: &str = "share.version";
 /// The feature that enables streams groups (KIP-1071).
 pub const STREAMS_VERSION: &str = "streams.version";
 
+/// Below this level, a range of addresses in an ACL is plain text and matches no client.
+pub const ADDRESS_RANGES: Level = Level(9);
+
 /// The finalized level of a feature has changed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FeatureSet {
@@ -33,17 +36,6 @@ pub struct FeatureSet {
 
 impl Kind for FeatureSet {
     type Message = proto::FeatureSet;
-
-    fn ability(&self) -> Option<Ability> {
-        match self.name.as_str() {
-            METADATA_VERSION if self.level >= METADATA_4_4 => Some(Ability::Kafka44),
-            SHARE_VERSION if self.level > 1 => Some(Ability::Kafka44),
-            STREAMS_VERSION if self.level > 0 => Some(Ability::StreamsGroups),
-            GROUP_VERSION if self.level > 0 => Some(Ability::ConsumerGroups),
-            SHARE_VERSION if self.level > 0 => Some(Ability::ShareGroups),
-            _ => None,
-        }
-    }
 
     fn to_message(&self) -> proto::FeatureSet {
         proto::FeatureSet { name: self.name.clone(), level: self.level.into() }
@@ -66,8 +58,7 @@ impl Kind for FeatureSet {
                 changes.put(key, level.to_be_bytes().to_vec());
             }
         }
-        image.acls.match_ranges(image.level().allows(Ability::Kafka44));
-        image.acls.deny_subgroups(image.level() >= Level::RESTORES);
+        image.acls.match_ranges(image.level() >= ADDRESS_RANGES);
     }
 }
 

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use milena_levels::{Ability, whole};
+use milena_levels::whole;
 use milena_records::LeaderEpoch;
 use milena_state_machine::Changes;
 use milena_wire::Uuid;
@@ -24,10 +24,6 @@ pub struct MirrorSet(pub Box<Mirror>);
 
 impl Kind for MirrorSet {
     type Message = proto::Mirror;
-
-    fn ability(&self) -> Option<Ability> {
-        Some(Ability::Mirrors)
-    }
 
     fn to_message(&self) -> proto::Mirror {
         let Self(it) = self;
@@ -80,16 +76,11 @@ impl Kind for MirrorSet {
 /// A mirror is gone, with its keys and passwords.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MirrorRemoved {
-    /// Its name.
     pub name: String,
 }
 
 impl Kind for MirrorRemoved {
     type Message = String;
-
-    fn ability(&self) -> Option<Ability> {
-        Some(Ability::Mirrors)
-    }
 
     fn to_message(&self) -> String {
         self.name.clone()
@@ -114,10 +105,6 @@ pub struct MirroredTopicSet(pub MirroredTopic);
 
 impl Kind for MirroredTopicSet {
     type Message = proto::MirroredTopic;
-
-    fn ability(&self) -> Option<Ability> {
-        Some(if self.0.at_source == Durability::default() { Ability::Mirrors } else { Ability::Transfers })
-    }
 
     fn to_message(&self) -> proto::MirroredTopic {
         let MirroredTopic { id, name, mirror, source_id, state, since_ms, reason, at_source } =
@@ -156,7 +143,6 @@ impl Kind for MirroredTopicSet {
 /// The notes about a mirrored partition have changed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MirroredPartitionSet {
-    /// The topic.
     pub topic: Uuid,
     /// The partition's number.
     pub index: i32,
@@ -166,10 +152,6 @@ pub struct MirroredPartitionSet {
 
 impl Kind for MirroredPartitionSet {
     type Message = proto::MirroredPartitionSet;
-
-    fn ability(&self) -> Option<Ability> {
-        Some(Ability::Mirrors)
-    }
 
     fn to_message(&self) -> proto::MirroredPartitionSet {
         let partition = Some(partition_to_message(&self.partition));
@@ -197,10 +179,6 @@ pub struct ProducerIdsMoved {
 
 impl Kind for ProducerIdsMoved {
     type Message = i64;
-
-    fn ability(&self) -> Option<Ability> {
-        Some(Ability::Mirrors)
-    }
 
     fn to_message(&self) -> i64 {
         self.from

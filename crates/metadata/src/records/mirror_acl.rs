@@ -1,7 +1,7 @@
 //! The ACLs that mirrors have copied. Each is stored as `ra/` and its message, so that no record grows with their number.
 
 use bytes::Bytes;
-use milena_levels::{Ability, whole};
+use milena_levels::whole;
 use milena_security::Acl;
 use milena_state_machine::Changes;
 
@@ -12,7 +12,6 @@ use crate::stored::{DecodeError, encoded, proto};
 /// An entry follows the source of a mirror, or no longer does.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MirroredAclSet {
-    /// Name of the mirror.
     pub mirror: String,
     /// The entry.
     pub acl: Acl,
@@ -22,10 +21,6 @@ pub struct MirroredAclSet {
 
 impl Kind for MirroredAclSet {
     type Message = proto::MirroredAclSet;
-
-    fn ability(&self) -> Option<Ability> {
-        Some(Ability::Transfers)
-    }
 
     fn to_message(&self) -> proto::MirroredAclSet {
         let acl = Some(acl::to_message(&self.acl));

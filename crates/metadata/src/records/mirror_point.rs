@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use milena_levels::{Ability, whole};
+use milena_levels::whole;
 use milena_state_machine::Changes;
 
 use super::{Kind, Record};
@@ -14,7 +14,6 @@ use crate::stored::{DecodeError, encoded, proto, uuid};
 /// A mirror has another consistent point, or none.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MirrorPointSet {
-    /// Name of the mirror.
     pub mirror: String,
     /// The point from now on.
     pub point: Option<ConsistentPoint>,
@@ -22,10 +21,6 @@ pub struct MirrorPointSet {
 
 impl Kind for MirrorPointSet {
     type Message = proto::MirrorPointSet;
-
-    fn ability(&self) -> Option<Ability> {
-        Some(Ability::Transfers)
-    }
 
     fn to_message(&self) -> proto::MirrorPointSet {
         let point = self.point.clone().map(|ConsistentPoint { ends, is_chosen }| {

@@ -2,7 +2,7 @@
 //! message without the value.
 
 use bytes::Bytes;
-use milena_levels::{Ability, whole};
+use milena_levels::whole;
 use milena_state_machine::Changes;
 
 use super::{Kind, QuotaSet, Record};
@@ -13,7 +13,6 @@ use crate::stored::{DecodeError, encoded, proto};
 /// The source of a mirror has another value. This cluster's value follows it for as long as both are equal.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MirroredSettingSet {
-    /// Name of the mirror.
     pub mirror: String,
     /// What has changed.
     pub setting: Setting,
@@ -23,10 +22,6 @@ pub struct MirroredSettingSet {
 
 impl Kind for MirroredSettingSet {
     type Message = proto::MirroredSettingSet;
-
-    fn ability(&self) -> Option<Ability> {
-        Some(Ability::Transfers)
-    }
 
     fn to_message(&self) -> proto::MirroredSettingSet {
         let Self { mirror, setting, value } = self.clone();

@@ -14,11 +14,11 @@ mod controller;
 mod delegation_token;
 mod deletion;
 mod feature;
-mod import;
 mod mirror;
 mod mirror_acl;
 mod mirror_point;
 mod mirror_setting;
+mod note;
 mod partition;
 mod public_id;
 mod quota;
@@ -29,13 +29,13 @@ mod topic;
 mod user;
 
 pub use feature::{
-    ELR_VERSION, GROUP_VERSION, METADATA_4_4, METADATA_VERSION, SHARE_VERSION, STREAMS_VERSION,
+    ADDRESS_RANGES, ELR_VERSION, GROUP_VERSION, METADATA_4_4, METADATA_VERSION, SHARE_VERSION,
+    STREAMS_VERSION,
 };
-pub(crate) use import::{FOUNDING, LOST_END, REPLACEMENT};
-pub use import::{IMPORT_STAGE, IMPORTED_COORDINATOR_EPOCH};
+pub use note::{IMPORT_STAGE, IMPORTED_COORDINATOR_EPOCH};
 
 use bytes::Bytes;
-use milena_levels::{Ability, Level};
+use milena_levels::Level;
 use milena_state_machine::Changes;
 
 use crate::Image;
@@ -46,14 +46,9 @@ pub(crate) trait Kind: Sized {
     /// Its message in the log.
     type Message;
 
-    /// The ability that every member of the cluster needs to read it; `None` if the first release reads it.
-    fn ability(&self) -> Option<Ability> {
-        None
-    }
-
     /// The level from which it may be written. A new kind of record, or a new field in an existing one, needs a new one.
     fn level(&self) -> Level {
-        self.ability().map_or(Level::FIRST, Ability::level)
+        Level::FIRST
     }
 
     fn to_message(&self) -> Self::Message;
@@ -67,9 +62,15 @@ pub(crate) trait Kind: Sized {
     fn replay(&self, image: &mut Image, changes: &mut Changes);
 }
 
+/// The variant of a kind in the log. It has the kind's name unless another one follows.
+macro_rules! change {
+    ($kind:ident, $($message:tt)+) => { proto::record::Change::$kind($($message)+) };
+    ($kind:ident $stored:ident, $($message:tt)+) => { proto::record::Change::$stored($($message)+) };
+}
+
 /// Defines [`Record`]. Each line is a file of this folder: the first bytes of its keys in the store, and its kinds.
 macro_rules! records {
-    ($($file:ident $prefix:literal: $($kind:ident),+;)+) => {
+    ($($file:ident $prefix:literal: $($kind:ident $(as $stored:ident)?),+;)+) => {
         $($(pub use $file::$kind;)+)+
 
         /// One change of the cluster's metadata.
@@ -82,12 +83,6 @@ macro_rules! records {
             #[cfg(test)]
             pub(crate) const KINDS: &[&str] = &[$($(stringify!($kind),)+)+];
 
-            pub(crate) fn ability(&self) -> Option<Ability> {
-                match self {
-                    $($(Self::$kind(it) => it.ability(),)+)+
-                }
-            }
-
             pub(crate) fn level(&self) -> Level {
                 match self {
                     $($(Self::$kind(it) => it.level(),)+)+
@@ -96,14 +91,14 @@ macro_rules! records {
 
             pub(crate) fn to_message(&self) -> proto::Record {
                 let change = match self {
-                    $($(Self::$kind(it) => proto::record::Change::$kind(it.to_message()),)+)+
+                    $($(Self::$kind(it) => change!($kind $($stored)?, it.to_message()),)+)+
                 };
                 proto::Record { change: Some(change) }
             }
 
             pub(crate) fn from_message(message: proto::Record) -> Result<Self, DecodeError> {
                 Ok(match message.change.ok_or(DecodeError::Missing("change"))? {
-                    $($(proto::record::Change::$kind(it) => Self::$kind(Kind::from_message(it)?),)+)+
+                    $($(change!($kind $($stored)?, it) => Self::$kind(Kind::from_message(it)?),)+)+
                 })
             }
 
@@ -147,7 +142,7 @@ records! {
     delegation_token b"k/": DelegationTokenSet, DelegationTokenRemoved;
     deletion b"x/": TopicHidden, TopicRestored;
     feature b"f/": FeatureSet;
-    import b"i/": ImportNoteSet;
+    note b"i/": NoteSet as ImportNoteSet;
     mirror_acl b"ra/": MirroredAclSet;
     mirror_point b"rp/": MirrorPointSet;
     mirror_setting b"rs/": MirroredSettingSet;

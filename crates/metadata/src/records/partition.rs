@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use milena_levels::{Ability, whole};
+use milena_levels::whole;
 use milena_records::LeaderEpoch;
 use milena_state_machine::Changes;
 use milena_wire::Uuid;
@@ -15,7 +15,6 @@ use crate::{BrokerId, Image, MoveCause, Partition, PartitionEpoch};
 /// A partition is created or changed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PartitionSet {
-    /// The topic.
     pub topic: Uuid,
     /// The partition's number; new ones follow the last.
     pub index: i32,
@@ -25,10 +24,6 @@ pub struct PartitionSet {
 
 impl Kind for PartitionSet {
     type Message = proto::PartitionSet;
-
-    fn ability(&self) -> Option<Ability> {
-        (self.partition.assigned_manually || self.partition.moving.is_some()).then_some(Ability::Balancing)
-    }
 
     fn to_message(&self) -> proto::PartitionSet {
         let partition = Some(to_message(&self.partition));

@@ -1,7 +1,7 @@
 //! The ids that clients know renamed topics by. Stored as `y/` and the topic's stored id.
 
 use bytes::Bytes;
-use milena_levels::{Ability, whole};
+use milena_levels::whole;
 use milena_state_machine::Changes;
 use milena_wire::Uuid;
 
@@ -27,10 +27,6 @@ impl PublicIdSet {
 
 impl Kind for PublicIdSet {
     type Message = proto::PublicId;
-
-    fn ability(&self) -> Option<Ability> {
-        Some(Ability::Undo)
-    }
 
     fn to_message(&self) -> proto::PublicId {
         proto::PublicId { id: self.id.0.to_vec(), public_id: self.public_id.0.to_vec() }

@@ -1,7 +1,7 @@
 //! Client quotas. Each is stored as `q/` and its message, and its value as eight bytes.
 
 use bytes::Bytes;
-use milena_levels::{Ability, whole};
+use milena_levels::whole;
 use milena_quotas::{Entity, EntityType, Limit, QuotaKind};
 use milena_state_machine::Changes;
 
@@ -22,10 +22,6 @@ pub struct QuotaSet {
 
 impl Kind for QuotaSet {
     type Message = proto::QuotaSet;
-
-    fn ability(&self) -> Option<Ability> {
-        Some(Ability::Quotas)
-    }
 
     fn to_message(&self) -> proto::QuotaSet {
         proto::QuotaSet { quota: Some(self.quota()), limit: self.limit.map(Limit::get) }

@@ -1,7 +1,7 @@
 //! How far the Raft group `schemas` is with its formation. Stored as `g/`.
 
 use bytes::Bytes;
-use milena_levels::{Ability, whole};
+use milena_levels::whole;
 use milena_state_machine::Changes;
 
 use super::{Kind, Record};
@@ -15,10 +15,6 @@ pub struct RegistryStageSet(pub RegistryStage);
 
 impl Kind for RegistryStageSet {
     type Message = proto::RegistryStage;
-
-    fn ability(&self) -> Option<Ability> {
-        Some(if self.0.reserved_ids > 0 { Ability::Transfers } else { Ability::Schemas })
-    }
 
     fn to_message(&self) -> proto::RegistryStage {
         let RegistryStage { opens_ports, founders, is_formed, reserved_ids } = self.0.clone();

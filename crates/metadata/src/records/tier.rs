@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use milena_levels::{Ability, whole};
+use milena_levels::whole;
 use milena_records::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};
 use milena_state_machine::Changes;
 use milena_wire::Uuid;
@@ -19,10 +19,6 @@ pub struct TierStoreSet(pub Uuid);
 
 impl Kind for TierStoreSet {
     type Message = Vec<u8>;
-
-    fn ability(&self) -> Option<Ability> {
-        Some(Ability::TieredStorage)
-    }
 
     fn to_message(&self) -> Vec<u8> {
         self.0.0.to_vec()
@@ -44,10 +40,6 @@ pub struct TierFolderSet(pub TierFolder);
 
 impl Kind for TierFolderSet {
     type Message = proto::TierFolder;
-
-    fn ability(&self) -> Option<Ability> {
-        Some(Ability::TieredStorage)
-    }
 
     fn to_message(&self) -> proto::TierFolder {
         let deleted = self.0.deleted.clone().map(|it| {
@@ -86,10 +78,6 @@ pub struct TierFolderRemoved(pub Uuid);
 impl Kind for TierFolderRemoved {
     type Message = Vec<u8>;
 
-    fn ability(&self) -> Option<Ability> {
-        Some(Ability::TieredStorage)
-    }
-
     fn to_message(&self) -> Vec<u8> {
         self.0.0.to_vec()
     }
@@ -126,10 +114,6 @@ impl TierPointerSet {
 
 impl Kind for TierPointerSet {
     type Message = proto::TierPointer;
-
-    fn ability(&self) -> Option<Ability> {
-        Some(Ability::TieredStorage)
-    }
 
     fn to_message(&self) -> proto::TierPointer {
         let it = &*self.0;

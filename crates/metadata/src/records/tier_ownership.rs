@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use milena_levels::{Ability, whole};
+use milena_levels::whole;
 use milena_state_machine::Changes;
 use milena_wire::Uuid;
 
@@ -26,10 +26,6 @@ pub enum TierOwnershipSet {
 
 impl Kind for TierOwnershipSet {
     type Message = proto::TierOwnership;
-
-    fn ability(&self) -> Option<Ability> {
-        Some(Ability::Transfers)
-    }
 
     fn to_message(&self) -> proto::TierOwnership {
         let part = match self.clone() {

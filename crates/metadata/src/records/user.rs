@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use milena_levels::{Ability, whole};
+use milena_levels::whole;
 use milena_security::{ScramCredential, ScramHash};
 use milena_state_machine::Changes;
 
@@ -14,7 +14,6 @@ use crate::stored::{DecodeError, encoded, proto, text};
 /// A user's password was set or removed, for one mechanism.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ScramCredentialSet {
-    /// Name of the user.
     pub user: String,
     /// The mechanism.
     pub hash: ScramHash,
@@ -24,10 +23,6 @@ pub struct ScramCredentialSet {
 
 impl Kind for ScramCredentialSet {
     type Message = proto::ScramCredentialSet;
-
-    fn ability(&self) -> Option<Ability> {
-        Some(Ability::Security)
-    }
 
     fn to_message(&self) -> proto::ScramCredentialSet {
         proto::ScramCredentialSet {

@@ -1,12 +1,9 @@
 //! Budgets of prefixes, and bounds of topics.
 
-use milena_levels::Level;
 use milena_wire::ErrorCode;
 
 use super::*;
 use crate::decide::budgets;
-use crate::records::ConfigSet;
-use crate::{Resource, TooEarly};
 
 fn new(name: &str, partitions: i32, replicas: i16, configs: &[(&str, &str)]) -> NewTopic {
     let configs = configs.iter().map(|(name, value)| (name.to_string(), Some(value.to_string()))).collect();
@@ -63,16 +60,4 @@ fn budget_that_only_logs_creates_the_topic_and_names_the_excess() {
     let excesses = budgets::excesses(lab.image(), &lab.config, &decision.records);
     assert_eq!(Vec::from_iter(excesses.iter().map(|it| (&*it.subject, it.is_refused))), [("t", false)]);
     assert_eq!(refusing(decision.answer), [None]);
-}
-
-#[test]
-fn budget_needs_its_level_and_its_removal_does_not() {
-    let lab = Lab::of(1);
-    let set = |value: Option<&str>| {
-        let (name, value) = ("milena.budget.bytes".to_owned(), value.map(str::to_owned));
-        Command::on(lab.image(), vec![ConfigSet { resource: Resource::ALL_BROKERS, name, value }.into()])
-            .err()
-    };
-    let too_early = TooEarly { needs: Level::TEAMS, cluster: lab.image().level() };
-    assert_eq!([set(Some("*:1")), set(None)], [Some(too_early), None]);
 }

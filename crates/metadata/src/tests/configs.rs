@@ -6,7 +6,7 @@ use milena_wire::ErrorCode;
 use super::*;
 use crate::Resource;
 use crate::decide::configs::{Alteration, Replacement, Target, alter_incrementally, replace};
-use crate::decide::{upgrade, upkeep};
+use crate::decide::upkeep;
 use crate::records::PartitionSet;
 
 const TOPIC: i8 = 2;
@@ -239,7 +239,6 @@ fn validate_only_changes_nothing() {
 #[test]
 fn default_minimum_of_two_stays_in_force_when_its_setting_is_removed() {
     let mut lab = Lab::of(3);
-    lab.commit(Decision { records: vec![upgrade::finalized(milena_levels::Level::NEWEST)], answer: () });
     lab.assign("t", &[&[1, 2, 3]]);
     for request in [
         alteration(TOPIC, "t", &[("min.insync.replicas", SET, Some("2"))]),

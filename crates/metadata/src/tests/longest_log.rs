@@ -1,18 +1,15 @@
 //! Elections after a loss of power or a crash everywhere.
 
-use milena_levels::Level;
 use milena_records::{LeaderEpoch, Offset};
 
 use super::*;
 use crate::decide::longest_log::{LogEnd, compare_after_crash, elect, replace_leader};
-use crate::decide::upgrade;
 use crate::records::PartitionSet;
 
 /// Broker 1 was the leader.
 fn all_away(flush_messages: &str) -> Lab {
     let mut lab = Lab::of(3)
         .configured(&[("min.insync.replicas", "2"), ("log.flush.interval.messages", flush_messages)]);
-    lab.commit(Decision { records: vec![upgrade::finalized(Level::NEWEST)], answer: () });
     lab.assign("t", &[&[1, 2, 3]]);
     lab.commit(brokers::fence(lab.image(), &lab.config, &ids(&[1, 2, 3])).unwrap());
     lab
@@ -92,7 +89,10 @@ fn crashed_replica_leads_at_once_if_the_others_have_lost_power() {
 #[test]
 fn first_replica_back_leads_if_its_log_end_is_trusted() {
     let leader = || after_crash(&[1]).partition("t", 0).leader;
-    assert_eq!(milena_bug_switches::with(Some(milena_bug_switches::Bug::TrustLogEndAfterCrash), leader), Some(BrokerId(1)));
+    assert_eq!(
+        milena_bug_switches::with(Some(milena_bug_switches::Bug::TrustLogEndAfterCrash), leader),
+        Some(BrokerId(1))
+    );
 }
 
 #[test]

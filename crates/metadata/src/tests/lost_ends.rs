@@ -1,18 +1,16 @@
 //! Notes about logs that may have lost their ends.
 
-use milena_levels::Level;
 use milena_records::Offset;
 
 use super::{Lab, registration};
 use crate::BrokerId;
 use crate::decide::brokers::{self, Kept, Registration};
 use crate::decide::isr::{self, NewIsr};
-use crate::decide::{Decision, lost_ends, upgrade};
+use crate::decide::lost_ends;
 
 /// A single broker with two partitions.
-fn lab(level: Level) -> Lab {
+fn lab() -> Lab {
     let mut lab = Lab::of(1);
-    lab.commit(Decision { records: vec![upgrade::finalized(level)], answer: () });
     lab.assign("t", &[&[1], &[1]]);
     lab
 }
@@ -53,14 +51,13 @@ fn notes(lab: &Lab) -> Vec<(i32, i32, i64)> {
 }
 
 #[test]
-fn only_a_doubtful_log_recovers_and_only_from_its_level_on() {
-    assert_eq!(restart(&mut lab(Level::JOURNALS)), [true, false]);
-    assert_eq!(restart(&mut lab(Level::FOUNDINGS)), [false, false]);
+fn only_a_doubtful_log_recovers() {
+    assert_eq!(restart(&mut lab()), [true, false]);
 }
 
 #[test]
 fn note_keeps_the_lowest_end_until_the_latest_loss_is_handled() {
-    let mut lab = lab(Level::JOURNALS);
+    let mut lab = lab();
     restart(&mut lab);
     report(&mut lab, 100);
     assert_eq!(notes(&lab), [(0, 2, 100)]);

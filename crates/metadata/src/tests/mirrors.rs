@@ -1,12 +1,12 @@
 //! A mirror from its creation to its deletion.
 
-use milena_levels::Level;
 use milena_records::LeaderEpoch;
 use milena_wire::ErrorCode;
 
 use super::records::acl;
 use super::*;
 use crate::Resource;
+use crate::decide::acls;
 use crate::decide::configs::{self, Alteration, Target};
 use crate::decide::mirrors::MirrorRefusal;
 use crate::decide::mirrors::commands::{self, Selection};
@@ -15,7 +15,6 @@ use crate::decide::mirrors::promotion::{self, Terms};
 use crate::decide::mirrors::settings::{self, SourceSetting};
 use crate::decide::mirrors::source::{LeftOut, SourceTopic, SourceTopics, follow_acls, follow_topics};
 use crate::decide::partitions::{self, MorePartitions};
-use crate::decide::{acls, upgrade};
 use crate::mirror::{Mirror, MirrorFault, MirrorState};
 use crate::records::TopicDeleted;
 
@@ -38,7 +37,6 @@ impl Lab {
     /// Mirrors the topic `orders`, whose one partition is at epoch 50.
     fn mirroring() -> Self {
         let mut lab = Self::of(1);
-        lab.commit(Decision { records: vec![upgrade::finalized(Level::NEWEST)], answer: () });
         let mirror =
             Mirror { name: "old".into(), copies_acls: true, replication_factor: -1, ..Mirror::default() };
         lab.commit(commands::create(lab.image(), &mirror, &mut || 3).unwrap());

@@ -11,6 +11,7 @@ mod deltas;
 mod directories;
 mod elections;
 mod feature_levels;
+mod floor;
 mod leaders;
 mod longest_log;
 mod lost_ends;
@@ -48,7 +49,7 @@ impl Lab {
     /// A formatted cluster with these brokers, all unfenced; `(id, rack)`.
     pub(super) fn with_racks(brokers: &[(i32, Option<&str>)]) -> Self {
         let mut lab = Self { state: State::default(), config: config(&[]), index: 0, random: 1 };
-        let born = features::format(lab.image(), "5L6g3nShT-eMCtK--X86sw", None);
+        let born = features::format(lab.image(), "5L6g3nShT-eMCtK--X86sw", milena_levels::Level::FLOOR);
         lab.commit(born);
         for (id, rack) in brokers {
             lab.start(*id, *rack);
@@ -121,7 +122,6 @@ impl Lab {
         (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb)
     }
 
-    /// Creates topics.
     pub(super) fn create(&mut self, new: &[NewTopic]) -> Result<CreateTopicsAnswer, Refusal> {
         let (image, config) = (self.image().clone(), self.config.clone());
         let decision = topics::create(&image, &config, new, false, &mut || self.draw())?;

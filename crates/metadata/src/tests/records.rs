@@ -98,9 +98,9 @@ fn one_of_each() -> Vec<Record> {
         TierFolderRemoved(folder).into(),
         FeatureSet { name: "f".into(), level: 1 }.into(),
         ProducerIdsAllocated { next: 7 }.into(),
-        ImportNoteSet { key: "kept".into(), value: Some("a".into()) }.into(),
-        ImportNoteSet { key: "gone".into(), value: Some("b".into()) }.into(),
-        ImportNoteSet { key: "gone".into(), value: None }.into(),
+        NoteSet::Import { key: "kept".into(), value: Some("a".into()) }.into(),
+        NoteSet::Import { key: "gone".into(), value: Some("b".into()) }.into(),
+        NoteSet::Import { key: "gone".into(), value: None }.into(),
         ClusterSecretSet("secret".into()).into(),
         AclAdded(acl("kept")).into(),
         AclAdded(acl("gone")).into(),
@@ -220,15 +220,4 @@ fn kinds_are_known_to_their_folder_alone() {
         let named: Vec<_> = Record::KINDS.iter().filter(|kind| text.contains(**kind)).collect();
         assert!(named.is_empty(), "{} knows {named:?}", file.display());
     }
-}
-
-#[test]
-fn number_with_a_suffix_of_javas_needs_a_release_that_reads_it() {
-    let needs_ability = |name: &str, value: &str| {
-        let (resource, name, value) = (Resource::Topic("t".into()), name.into(), Some(value.into()));
-        Record::from(ConfigSet { resource, name, value }).ability().is_some()
-    };
-    assert!(needs_ability("min.cleanable.dirty.ratio", "0.1d"));
-    assert!(!needs_ability("min.cleanable.dirty.ratio", "0.1"));
-    assert!(!needs_ability("ssl.key.password", "0.1d"));
 }

@@ -6,21 +6,27 @@ use bytes::Bytes;
 use milena_levels::{FEATURE, LaterRelease, Level};
 
 use super::*;
-use crate::TooEarly;
-use crate::decide::features::{self, FeatureUpdate, UpgradeType, update};
-use crate::decide::upgrade::{Member, ReleaseReport, due, finalize_delay};
-use crate::records::{FeatureSet, GROUP_VERSION};
+use crate::decide::features::{FeatureUpdate, UpgradeType, update};
+use crate::decide::upgrade::{self, Member, ReleaseReport, due};
+use crate::records::FeatureSet;
 
 const HOUR: Duration = Duration::from_secs(3600);
 const NEWEST: i16 = Level::NEWEST.0;
 const LATER: i16 = NEWEST + 1;
 
 fn member(id: i32, newest: i16, hours: u32) -> Member {
-    let release = if newest == 1 { String::new() } else { "0.2.0".to_owned() };
+    let release = format!("0.{newest}.0");
     Member {
         id: BrokerId(id),
         said: Some(ReleaseReport { release, newest: Level(newest), up_for: hours * HOUR }),
     }
+}
+
+/// The rules for the next level are tried on the first one.
+fn at_first_level(brokers: i32) -> Lab {
+    let mut lab = Lab::of(brokers);
+    lab.commit(Decision { records: vec![upgrade::finalized(Level::FIRST)], answer: () });
+    lab
 }
 
 fn silent(id: i32) -> Member {
@@ -39,7 +45,7 @@ fn of_later_release(decided_at: u64) -> Bytes {
     bytes.into()
 }
 
-/// The same with a field that a known record did not have: field 15 of FeatureSet.
+/// As [`of_later_release`], with a field that a known record did not have: field 15 of FeatureSet.
 fn with_later_field(decided_at: u64) -> Bytes {
     let mut bytes = Command { decided_at, records: Vec::new() }.encode().to_vec();
     bytes.extend([0x12, 0x09, 0x4a, 0x07, 0x0a, 0x01, b'a', 0x10, 0x01, 0x78, 0x01]);
@@ -53,7 +59,7 @@ fn command_of_a_later_release_is_an_error_and_changes_nothing() {
     let raised = vec![Record::FeatureSet(FeatureSet { name: FEATURE.to_owned(), level: LATER })];
     let raised = Command { decided_at: before.index(), records: raised }.encode();
     let unknown = |found: &str| LaterRelease {
-        cluster: Level(1),
+        cluster: Level::FLOOR,
         found: format!("entry 99 of the metadata log: {found}"),
     };
     let fields = "it has fields that this release does not know";
@@ -87,28 +93,9 @@ fn state_of_a_later_release_is_an_error() {
     }
 }
 
-/// Every future kind of record passes this check before it reaches the log.
-#[test]
-fn record_that_a_member_could_not_read_waits_for_its_level() {
-    let mut lab = Lab::of(1);
-    let records = vec![Record::FeatureSet(FeatureSet { name: GROUP_VERSION.to_owned(), level: 1 })];
-    let too_early = TooEarly { needs: Level(4), cluster: Level(1) };
-    assert_eq!(Command::on(lab.image(), records.clone()), Err(too_early));
-    let raise = to_level(4, UpgradeType::Upgrade);
-    let raised = update(lab.image(), BrokerId(1), &raise, &[member(1, 4, 0)], false).unwrap();
-    lab.commit(raised);
-    assert_eq!(lab.image().level(), Level(4));
-    let off = vec![Record::FeatureSet(FeatureSet { name: GROUP_VERSION.to_owned(), level: 0 })];
-    lab.commit(Decision { records: off, answer: () });
-    assert_eq!(lab.image().feature(GROUP_VERSION), 0);
-    let command = Command::on(lab.image(), records).unwrap();
-    assert_eq!(lab.state.apply(99, &command.encode(), &mut Changes::ignored()), Ok(Outcome::Applied));
-    assert_eq!(lab.image().feature(GROUP_VERSION), 1);
-}
-
 #[test]
 fn level_rises_when_every_member_knows_it() {
-    let lab = Lab::of(2);
+    let lab = at_first_level(2);
     let silent_3 = "node 3 does not answer: start it, or unregister it (milena cluster unregister 3)";
     let old_2 = "node 2 runs release 0.1.0, which knows levels up to 1: start it with release 0.2.0 or later";
     for (level, upgrade, members, want) in [
@@ -151,7 +138,7 @@ fn level_rises_when_every_member_knows_it() {
 
 #[test]
 fn raised_level_does_not_come_down() {
-    let mut lab = Lab::of(1);
+    let mut lab = at_first_level(1);
     let members = [member(1, 2, 0)];
     let raised = update(lab.image(), BrokerId(1), &to_level(2, UpgradeType::Upgrade), &members, false);
     lab.commit(raised.unwrap());
@@ -163,21 +150,8 @@ fn raised_level_does_not_come_down() {
 }
 
 #[test]
-fn cluster_whose_founder_was_late_does_not_wait_to_be_raised() {
-    let configured = 72 * HOUR;
-    for (level, want) in
-        [(None, configured), (Some(Level::FIRST), Duration::ZERO), (Some(Level(2)), configured)]
-    {
-        let image = Image::default();
-        let image = image.with(1, &features::format(&image, "c", level).records);
-        assert_eq!(image.level(), level.unwrap_or(Level::FIRST));
-        assert_eq!(finalize_delay(&image, configured), want, "{level:?}");
-    }
-}
-
-#[test]
 fn level_rises_by_itself_when_all_have_run_long_enough_and_are_well() {
-    let mut lab = Lab::of(2);
+    let mut lab = at_first_level(2);
     let after = 72 * HOUR;
     for (members, want) in [
         (vec![member(1, NEWEST, 72), member(2, NEWEST, 100)], Some(Level::NEWEST)),
@@ -195,15 +169,4 @@ fn level_rises_by_itself_when_all_have_run_long_enough_and_are_well() {
     let raised = update(lab.image(), BrokerId(1), &to_level(NEWEST, UpgradeType::Upgrade), &members, false);
     lab.commit(raised.unwrap());
     assert_eq!(due(lab.image(), &members, after), None, "it has risen");
-}
-
-#[test]
-fn fenced_broker_does_not_hold_back_a_cluster_that_awaits_a_founder() {
-    let mut lab = Lab::of(2);
-    lab.fence(2);
-    let first = vec![Record::FeatureSet(FeatureSet { name: FEATURE.to_owned(), level: Level::FIRST.0 })];
-    lab.commit(Decision { records: first, answer: () });
-    let members = [member(1, NEWEST, 0), member(2, NEWEST, 0)];
-    assert_eq!(due(lab.image(), &members, Duration::ZERO), Some(Level::NEWEST));
-    assert_eq!(due(lab.image(), &[member(1, NEWEST, 0), silent(2)], Duration::ZERO), None);
 }

@@ -20,8 +20,7 @@ pub(crate) async fn follow_deletions(manager: &MirrorManager, running: &Running)
         let asked_ms = clock::monotonic_ms();
         let report = manager.progress_of(coordinator, &running.name).await;
         let Some(known) = report.and_then(|it| it.supervision) else { continue };
-        // A coordinator of release 0.9 tells only the second age.
-        let (image, age) = (manager.image(), known.deletions_age_seconds.or(known.offsets_age_seconds));
+        let (image, age) = (manager.image(), known.deletions_age_seconds);
         for ((topic, _), track) in running.tracks.lock().unwrap().iter_mut() {
             match (image.mirrors().unpromoted(*topic).map(|it| it.state), age) {
                 (None, _) => track.start = Default::default(),

@@ -12,7 +12,6 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use milena_client::{BrokerVersions, Client, ClientOptions, Error, Security, Target};
-use milena_levels::{Ability, Level};
 use milena_metadata::mirror::Mirror;
 use milena_metadata::records::{METADATA_4_4, METADATA_VERSION};
 use milena_security::{Acl, AclFields};
@@ -232,7 +231,7 @@ impl Source {
     }
 
     /// Its ACLs, for a cluster at `level`.
-    pub(crate) async fn acls(&self, level: Level) -> Result<SourceAcls, MirrorError> {
+    pub(crate) async fn acls(&self) -> Result<SourceAcls, MirrorError> {
         let request = DescribeAclsRequest {
             resource_type_filter: ANY,
             resource_name_filter: None,
@@ -267,7 +266,7 @@ impl Source {
         });
         let entries: Vec<Option<Acl>> = entries.collect();
         let (count, has_ranges) = (entries.len(), entries.iter().flatten().any(|acl| acl.host.is_range()));
-        let both_match_ranges = has_ranges && level.allows(Ability::Kafka44) && self.matches_ranges().await?;
+        let both_match_ranges = has_ranges && self.matches_ranges().await?;
         let means_the_same =
             |acl: &Acl| !acl.host.is_range() || (both_match_ranges && acl.host.check().is_ok());
         let valid: Vec<Acl> = entries.into_iter().flatten().filter(means_the_same).collect();

@@ -155,9 +155,7 @@ impl Catalog {
                     is_set: it.config_source == SET_ON_TOPIC,
                 });
                 let settings = Vec::from_iter(settings);
-                let mut chosen = settings::choose(&settings, &config)
-                    .with_minimum(&settings, &config)
-                    .within(manager.image().level());
+                let mut chosen = settings::choose(&settings, &config).with_minimum(&settings, &config);
                 for it in settings.iter().filter(|it| lacks_schemas && SchemaRules::has_setting(&it.name)) {
                     let why = "it is copied once this cluster has schemas; run `milena schema import`";
                     chosen

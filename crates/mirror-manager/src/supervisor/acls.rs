@@ -12,7 +12,7 @@ use crate::source::Source;
 impl Supervisor<'_> {
     /// A failure stays in the report until the next copy succeeds.
     pub(super) async fn copy_acls(&mut self, source: &Source, mirror: &Mirror) -> Result<(), MirrorError> {
-        let read = source.acls(self.manager.image().level()).await;
+        let read = source.acls().await;
         if let Err(why) = &read
             && self.manager.image().acls().is_empty()
         {

@@ -35,7 +35,7 @@ impl Logins {
         if manager.has_authorizer
             && !mirror.copies_acls
             && mirror.topics.included == ["*"]
-            && let SourceAcls::Listed(entries, _) = source.acls(manager.image().level()).await?
+            && let SourceAcls::Listed(entries, _) = source.acls().await?
         {
             rights = entries;
             // Each cluster has its own operators.

@@ -9,7 +9,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use milena_group::{Command, Groups, OffsetKind, OffsetToCommit, TopicId};
-use milena_levels::Ability;
 use milena_metadata::Image;
 use milena_metadata::mirror::{ConsistentPoint, MirrorFault, MirrorState};
 use milena_server_common::clock;
@@ -168,9 +167,9 @@ impl Supervisor<'_> {
         copied.map(|(group, _)| group.to_owned()).collect()
     }
 
-    /// Whether a group takes the source's offsets of a topic, by the rule that all brokers know.
+    /// Whether a group takes the source's offsets of a topic.
     pub(super) fn takes_copies(&self, here: &Groups, group: &str, kind: OffsetKind, topic: TopicId) -> bool {
-        match kind == OffsetKind::Committed && self.manager.image().level().allows(Ability::Transfers) {
+        match kind == OffsetKind::Committed {
             true => here.takes_copies_if_empty(group, topic),
             false => here.takes_copy(group, kind, topic),
         }
@@ -181,10 +180,9 @@ impl Supervisor<'_> {
         if !offsets.is_empty() {
             self.set_point(None).await?;
         }
-        let includes_empty = self.manager.image().level().allows(Ability::Transfers);
         let commands = self.manager.groups().copy_commands(clock::unix_ms(), offsets);
         for command in commands {
-            self.manager.store(&if includes_empty { command.to_empty_groups() } else { command }).await?;
+            self.manager.store(&command.to_empty_groups()).await?;
         }
         Ok(())
     }

@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use milena_levels::Ability;
 use milena_metadata::Image;
 use milena_metadata::decide::mirrors::point;
 use milena_metadata::mirror::{ConsistentPoint, MirrorFault, MirrorState};
@@ -33,8 +32,7 @@ impl Supervisor<'_> {
         image: &Image,
         places: &[(String, i32)],
     ) -> Option<SourcePoint> {
-        let mirror =
-            image.mirrors().get(&self.running.name).filter(|_| image.level().allows(Ability::Transfers))?;
+        let mirror = image.mirrors().get(&self.running.name)?;
         self.search.failing_since.get_or_insert_with(Instant::now);
         if self.search.refused_at.is_some_and(|at| at.elapsed() < REFUSAL_PAUSE) {
             return None;

@@ -52,7 +52,7 @@ impl Startup {
         let applies = |acl: &Acl| {
             let name = acl.principal.name();
             [user, "*"].contains(&name)
-                || (acl.denies_group() && image.acls().denying_parents(user).any(|it| it == name))
+                || (acl.denies_group() && milena_security::Acls::denying_parents(user).any(|it| it == name))
         };
         image.acls().iter().any(|acl| acl.host.as_str() != "*" && applies(acl))
     }

@@ -46,7 +46,7 @@ impl Lease {
     pub fn end(&self) {
         let ended = |ends: u64| (ends != u64::MAX).then_some(0);
         // An error means that the lease never ends.
-        let _ = self.ends.fetch_update(Ordering::AcqRel, Ordering::Acquire, ended);
+        let _ = self.ends.try_update(Ordering::AcqRel, Ordering::Acquire, ended);
     }
 }
 

@@ -32,7 +32,7 @@ pub(super) fn decode(beat: proto::Beat) -> Option<Heartbeat> {
         ends: ends_from(beat.ends),
         deaths: death_reports_from(beat.sightings).collect(),
         relay: beat.relay.and_then(relay),
-        relay_position: beat.relay_position.map(position),
+        relay_position: beat.relay_position.map(position).unwrap_or_default(),
     })
 }
 
@@ -64,7 +64,7 @@ pub(super) fn encode(beat: &Heartbeat) -> proto::Beat {
             position: Some(position(it.position)),
             nodes: it.nodes.iter().map(observed_to).collect(),
         }),
-        relay_position: beat.relay_position.map(position),
+        relay_position: Some(position(beat.relay_position)),
     }
 }
 
@@ -228,10 +228,10 @@ mod tests {
             ends,
             deaths: vec![(NodeId(16), duration(17), report)],
             relay: Some(Relay { since: 18, position, nodes: states.map(observed).collect() }),
-            relay_position: Some(RelayPosition::default()),
+            relay_position: RelayPosition::default(),
         };
-        let of_earlier_release = Heartbeat { relay: None, relay_position: None, ..whole.clone() };
-        for beat in [whole, of_earlier_release] {
+        let without_relay = Heartbeat { relay: None, ..whole.clone() };
+        for beat in [whole, without_relay] {
             assert_eq!(decode(encode(&beat)), Some(beat));
         }
     }

@@ -13,7 +13,6 @@ use tonic::body::Body;
 use tonic::codec::{Codec, EncodeBody};
 use tonic::codegen::Service;
 use tonic::codegen::http::{self, HeaderValue, Method, Uri, Version, header};
-use tonic::metadata::MetadataMap;
 use tonic::transport::Endpoint;
 use tonic::{Code, Request, Status};
 use tonic_prost::ProstCodec;
@@ -22,7 +21,7 @@ use super::decode::Decoder;
 use super::message::{Batches, Positions};
 use super::{FRAME, LONGEST_MESSAGE, WINDOW};
 use crate::executor::Executor;
-use crate::identity::{Identity, check_protocol};
+use crate::identity::Identity;
 use crate::line::reason;
 use crate::peer_stream::IDLE_PING;
 use crate::purpose::Connector;
@@ -70,7 +69,6 @@ fn open<'a>(
             if let Some(status) = Status::from_header_map(&head.headers) {
                 return Err(reason(&status));
             }
-            check_protocol(&MetadataMap::from_headers(head.headers), leader)?;
             Ok(body)
         };
         let accepted = tokio::time::timeout(OPEN_TIMEOUT, accepted).await;

@@ -27,7 +27,7 @@ use tonic_prost::ProstCodec;
 use super::LONGEST_MESSAGE;
 use super::encode::encode;
 use super::message::{Batches, Positions};
-use crate::identity::{Identity, add_protocol, check_protocol};
+use crate::identity::{Identity, add_protocol};
 
 /// Answers followers.
 pub trait Leader: Send + Sync + 'static {
@@ -66,7 +66,6 @@ impl ReplicaService {
         let metadata = MetadataMap::from_headers(parts.headers);
         let request = Request::from_parts(metadata, parts.extensions, positions);
         let follower = self.identity.check(&request)?;
-        check_protocol(request.metadata(), follower).map_err(Status::failed_precondition)?;
         let positions = request.into_inner().scan((), |(), positions| ready(positions.ok()));
         let batches = self.leader.feed(follower, positions.boxed());
         let batches = batches.take_until(Box::pin(self.closing.clone().cancelled_owned()));

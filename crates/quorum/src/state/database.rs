@@ -6,15 +6,10 @@
 //! | `b`, the group, the first key of a block | the block |
 //! | `h`, the group | the head of the table; absent while its blocks change |
 //!
-//! Releases up to 0.11.0 have a tree for each group, with a key for each pair. They find no such tree here, and build
-//! their state from snapshot and log.
+//! Releases up to 0.11.0 have a tree for each group. Such trees are dropped, and snapshot and log rebuild the state.
 
-use super::sum;
 use super::table::{BlockChanges, Table};
-use crate::message::Applied;
-use bytes::Bytes;
 use milena_state_machine::GroupId;
-use prost::Message;
 use sled::{Db, IVec};
 use std::collections::BTreeMap;
 use std::io;
@@ -61,14 +56,10 @@ pub(super) fn read(db: &Db, identity: [u8; 16]) -> io::Result<Contents> {
             _ => {}
         }
     }
-    let trees = db.tree_names();
-    for name in &trees {
-        tables.extend(read_earlier(db, name)?);
-    }
     if !tables.is_empty() && belongs_to.is_none_or(|it| it != identity) {
         return Err(unreadable("identity, the state belongs to another log"));
     }
-    Ok(Contents { tables, has_leftovers: !blocks.is_empty() || trees.len() > 1 })
+    Ok(Contents { tables, has_leftovers: !blocks.is_empty() || db.tree_names().len() > 1 })
 }
 
 /// Writes the changed blocks of a table in the order of their keys, and then its head. An atomic batch would be written
@@ -95,27 +86,4 @@ pub(super) fn write(
 
 pub(super) fn unreadable(what: &str) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, format!("applied state: unreadable {what}"))
-}
-
-/// The table in a tree of an earlier release, if the tree is a group's current one and has a sum. Releases up to 0.9.0
-/// move the position and leave the sum.
-fn read_earlier(db: &Db, name: &[u8]) -> io::Result<Option<(GroupId, Table)>> {
-    let numbers = |name: &str| {
-        let (group, generation) = name.strip_prefix("group ")?.split_once(" generation ")?;
-        group.parse::<u8>().ok().zip(generation.parse::<u64>().ok())
-    };
-    let Some((group, generation)) = numbers(&String::from_utf8_lossy(name)) else { return Ok(None) };
-    let current = db.get(format!("current {group}"))?.unwrap_or_else(|| (&0_u64.to_be_bytes()).into());
-    let tree = db.open_tree(name)?;
-    let (Some(applied), Some(sum)) = (tree.get("a")?, tree.get("s")?) else { return Ok(None) };
-    let Some(sum) = sum.strip_suffix(&applied[..]).filter(|_| current == generation.to_be_bytes()) else {
-        return Ok(None);
-    };
-    let pairs = tree.scan_prefix(sum::KEY_PREFIX).map(|pair| {
-        let (key, value) = pair?;
-        Ok((Bytes::copy_from_slice(&key[sum::KEY_PREFIX.len()..]), Bytes::copy_from_slice(&value)))
-    });
-    let applied = Applied::decode(&applied[..]).map_err(|_| unreadable("applied position"))?;
-    let table = Table::of_pairs(pairs, applied)?;
-    if sum == table.sum().to_be_bytes() { Ok(Some((GroupId(group), table))) } else { Err(sum::wrong()) }
 }

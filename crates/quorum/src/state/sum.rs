@@ -4,8 +4,8 @@
 use crate::wal::crc32c;
 use std::io;
 
-/// Is hashed before every key. Releases up to 0.11.0 also store it there.
-pub(super) const KEY_PREFIX: &[u8] = b"p";
+/// Is hashed before every key.
+const KEY_PREFIX: &[u8] = b"p";
 
 /// The part of one pair in the sum.
 pub(super) fn of_pair(key: &[u8], value: &[u8]) -> u64 {

@@ -87,7 +87,7 @@ impl Table {
         self.bytes
     }
 
-    /// The same before compression: about that of a snapshot.
+    /// As [`Self::bytes`], before compression: about that of a snapshot.
     pub(super) fn plain_bytes(&self) -> usize {
         self.plain_bytes
     }
@@ -185,7 +185,7 @@ impl Table {
             }) {
                 encode_pair(&mut block, &key, &value);
             }
-            self.set_block(first[..].into(), Some(lz4_flex::compress_prepend_size(&block).into()));
+            self.set_block(first[..].into(), Some(lz4_flex::block::compress_prepend_size(&block).into()));
         }
     }
 
@@ -220,7 +220,7 @@ impl Table {
 }
 
 fn pairs_of(block: &[u8]) -> impl Iterator<Item = io::Result<(Bytes, Bytes)>> + use<> {
-    let (pairs, error) = match lz4_flex::decompress_size_prepended(block) {
+    let (pairs, error) = match lz4_flex::block::decompress_size_prepended(block) {
         Ok(pairs) => (pairs.into(), None),
         Err(_) => (Bytes::new(), Some(Err(unreadable("block")))),
     };

@@ -12,8 +12,8 @@ mod subjects;
 mod target;
 
 use milena_bug_switches::{Bug, is_on};
-use milena_schema_formats::Format;
 use milena_reports::registry::{RegistryRequest, RegistryResponse};
+use milena_schema_formats::Format;
 use serde::de::DeserializeOwned;
 use serde_json::json;
 

@@ -49,15 +49,11 @@ use crate::waiters::Waiters;
 
 /// A replica on this broker.
 pub struct Replica {
-    /// Name of its topic.
     pub topic: Arc<str>,
-    /// Id of its topic.
     pub topic_id: Uuid,
-    /// Partition index.
     pub index: i32,
     /// Whether its topic is deleted for clients.
     pub(crate) is_hidden: bool,
-    /// Id of this broker.
     broker: i32,
     /// Requests that wait for records, for replicas or for the log start.
     pub waiters: Waiters,
@@ -322,12 +318,6 @@ impl Replica {
     /// State of the idempotent producers, for DescribeProducers.
     pub fn producers(&self) -> Vec<ProducerEntry> {
         self.with(|state| state.producers()).unwrap_or_default()
-    }
-
-    /// Whether the topic's `compression.type` is zstd, independent of the producers' compression.
-    #[deprecated = "read `compression_type` of the topic's settings"]
-    pub fn is_stored_as_zstd(&self) -> bool {
-        self.config.load().compression_type() == milena_config::CompressionType::Zstd
     }
 
     /// Log start offset; -1 after the replica was closed.

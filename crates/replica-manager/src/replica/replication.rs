@@ -16,7 +16,7 @@ use super::{Replica, now};
 pub(crate) static REFUSED: LazyLock<watch::Sender<()>> = LazyLock::new(watch::Sender::default);
 
 impl Replica {
-    /// The same as [`Replica::end`], if this follower [refuses its leader](milena_replica::Replica::refuses_leader).
+    /// As [`Replica::end`], if this follower [refuses its leader](milena_replica::Replica::refuses_leader).
     pub(crate) fn end_if_refusing(&self) -> Option<(LeaderEpoch, EpochEnd)> {
         self.with(|state| state.refuses_leader().then(|| (state.leader_epoch(), state.end())))?
     }
@@ -29,11 +29,6 @@ impl Replica {
     /// Processes a follower's position; `None` if the replica is closed.
     pub(crate) fn take_position(&self, follower: &Follower, position: &Position) -> Option<PositionResult> {
         self.change(|state| state.take_position(follower, position, now()))
-    }
-
-    /// See [`milena_replica::Replica::set_reports_end`].
-    pub(crate) fn set_reports_end(&self, reports_end: bool) {
-        self.with(|state| state.set_reports_end(reports_end));
     }
 
     /// The ISR change to request now, if any, and the log end that a recovering leader reports with it.

@@ -13,7 +13,6 @@ use futures_util::{FutureExt, StreamExt};
 use milena_cluster::Committed;
 use milena_cluster::liveness::{Liveness, node};
 use milena_disk::SpaceLevel;
-use milena_levels::Ability;
 use milena_metadata::BrokerId;
 use milena_peer::Identity;
 use milena_peer::replica::fetch;
@@ -60,7 +59,6 @@ pub(super) struct Fetcher {
 pub struct FetcherContext {
     /// This broker's identity; `None` if the cluster id cannot be sent to other brokers, in which case there are none.
     pub identity: Option<Identity>,
-    /// Its id.
     pub broker: BrokerId,
     /// Broker epoch of this process (KIP-903).
     pub broker_epoch: i64,
@@ -100,10 +98,7 @@ impl FetcherContext {
         replica: &Arc<Replica>,
     ) -> Option<impl Future<Output = bool> + use<>> {
         let sources = self.data_dirs.first().repair_sources.get().filter(|it| it.is_rolled_back())?;
-        // Before this level, a leader may not know the request.
-        let position = replica
-            .uncompared_position()
-            .filter(|_| self.committed.image().level().allows(Ability::SelfRepair))?;
+        let position = replica.uncompared_position()?;
         let (context, sources, replica) = (Arc::clone(self), Arc::clone(sources), Arc::clone(replica));
         Some(async move {
             let leaders =

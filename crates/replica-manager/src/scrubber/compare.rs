@@ -32,9 +32,6 @@ impl Scrubber {
         {
             return Ok(());
         }
-        if !self.has_level() {
-            return Err("replicas are compared after milena cluster upgrade finalize".to_owned());
-        }
         let ((held, cleaned_to), offsets) =
             replica.held().zip(replica.checkpointed()).ok_or("its log was closed")?;
         let mut from = held.start.max(cleaned_to);

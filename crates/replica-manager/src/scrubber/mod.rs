@@ -10,7 +10,6 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
-use milena_levels::Ability;
 use milena_log::{CleaningError, Pace};
 use milena_metadata::BrokerId;
 use milena_peer::Peers;
@@ -111,13 +110,10 @@ impl Partitions {
 
 /// Verifies and repairs the logs of this broker.
 pub struct Scrubber {
-    /// This broker.
     pub broker: BrokerId,
     /// Its replicas.
     pub partitions: Arc<Partitions>,
-    /// Its data directories.
     pub data_dirs: Arc<DataDirs>,
-    /// The current settings.
     pub settings: Arc<Settings>,
     /// `None` on a single node.
     pub peers: Option<Peers>,
@@ -194,11 +190,6 @@ impl Scrubber {
 
     fn state(&self) -> MutexGuard<'_, State> {
         self.partitions.findings.lock()
-    }
-
-    /// Whether all brokers answer the calls of repairs.
-    fn has_level(&self) -> bool {
-        self.partitions.view().image().level().allows(Ability::SelfRepair)
     }
 }
 

@@ -42,9 +42,7 @@ impl Scrubber {
                 }
             }
         }
-        // Brokers of an earlier level cannot be asked.
-        let has_source =
-            !unrepaired.is_empty() && may_fetch && (!self.has_level() || self.has_sound_source(replica));
+        let has_source = !unrepaired.is_empty() && may_fetch && self.has_sound_source(replica);
         let step = self.step(replica, if has_source { Others::Have } else { Others::Lack });
         replica.set_needs_copy(matches!(step, Step::HandOver | Step::SetAside));
         self.advise(replica, if has_source { &[] } else { &unrepaired });
@@ -93,7 +91,7 @@ impl Scrubber {
             let read = |at| self.read(id, replica, at, None).map(|it| it.records.is_empty());
             let mut from = lost.start;
             while from < end {
-                from = match (self.has_level() && image.is_active(id)).then(|| read(from)) {
+                from = match image.is_active(id).then(|| read(from)) {
                     Some(Ok(false)) if from > lost.start => break,
                     Some(Ok(false)) => {
                         return Err(format!("broker {id} has some, which milena.log.damage=refetch fetches"));
@@ -119,8 +117,7 @@ impl Scrubber {
         may_fetch: bool,
     ) -> Result<Option<Range<Offset>>, CleaningError> {
         let mut pace = |_| !self.shutdown.is_cancelled();
-        let mut sources =
-            if may_fetch && self.has_level() { self.other_replicas(replica, false) } else { Vec::new() };
+        let mut sources = if may_fetch { self.other_replicas(replica, false) } else { Vec::new() };
         if let Some(lost) = replica.check_segment(offset)?.filter(SegmentCheck::is_lost) {
             sources = Vec::from_iter(self.source_of_lost(replica, &sources, lost.offsets()));
         }

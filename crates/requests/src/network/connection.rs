@@ -122,7 +122,7 @@ pub(crate) async fn serve(
 }
 
 /// The requests in progress, oldest first. A single one needs no memory of its own.
-type UnderWay = SmallVec<[Started; 1]>;
+type UnderWay = SmallVec<Started, 1>;
 
 /// One connection. `start` gets each frame, and `answered` the times of each request.
 struct Connection<S, A> {

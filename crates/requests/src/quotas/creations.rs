@@ -53,10 +53,11 @@ impl CreationCount {
     }
 
     pub(super) fn report(&self, now_ms: i64) -> Creations {
-        let mut report = Creations::default();
-        (report.total, report.last_hour) = (self.total, self.last_hour(now_ms).round() as u64);
-        report.example.clone_from(&self.example);
-        report
+        Creations {
+            total: self.total,
+            last_hour: self.last_hour(now_ms).round() as u64,
+            example: self.example.clone(),
+        }
     }
 }
 

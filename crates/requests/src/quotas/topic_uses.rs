@@ -65,10 +65,11 @@ impl TopicUses {
         report.since_ms = table.since_ms;
         for ((_, user), times) in table.times.range((topic, Arc::from(""))..).take_while(|it| it.0.0 == topic)
         {
-            let mut row = TopicUser::default();
-            row.user = user.to_string();
-            [row.last_write_ms, row.last_read_ms] = *times;
-            report.users.push(row);
+            report.users.push(TopicUser {
+                user: user.to_string(),
+                last_write_ms: times[0],
+                last_read_ms: times[1],
+            });
         }
         report
     }

@@ -251,9 +251,11 @@ impl User {
     }
 
     fn report(&self, now_ms: i64) -> UserUsage {
-        let mut report = UserUsage::default();
-        report.user = self.name.to_string();
-        report.connections = self.connections.load(Ordering::Relaxed);
+        let mut report = UserUsage {
+            user: self.name.to_string(),
+            connections: self.connections.load(Ordering::Relaxed),
+            ..UserUsage::default()
+        };
         let total = &mut report.total;
         (total.requests, total.metadata_requests) = (self.requests.get(), self.metadata_requests.get());
         (total.bytes_in, total.bytes_out, total.errors) =

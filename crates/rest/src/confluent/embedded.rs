@@ -4,9 +4,9 @@ use std::rc::Rc;
 
 use base64::Engine;
 use base64::prelude::{BASE64_STANDARD, BASE64_STANDARD_NO_PAD};
-use milena_schema_formats::json::{self, JsonPiece};
 use milena_records::Record;
 use milena_registry_client::{Choice, Codec, Encoder, Entry, Format, RecordPart, Unions, subject_path};
+use milena_schema_formats::json::{self, JsonPiece};
 use serde_json::json;
 use serde_json::value::RawValue;
 

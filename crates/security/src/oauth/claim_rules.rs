@@ -8,7 +8,6 @@ use crate::Principal;
 
 /// How the claims of a token become a principal. The default does what Kafka does.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct ClaimRules {
     /// Claims for the user's name in place of the subject, each with a prefix. The first that a token has counts.
     pub names: Vec<(ClaimPath, String)>,

@@ -7,7 +7,6 @@ const QUOTED_LENGTH: usize = 100;
 
 /// Why a token is refused.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
-#[allow(missing_docs, reason = "each variant's text says what it means")]
 pub enum TokenFault {
     #[error("this listener accepts no tokens")]
     NotExpected,

@@ -24,7 +24,6 @@ pub(super) struct Key {
 
 /// A document that is not a key set.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
-#[allow(missing_docs, reason = "each variant's text says what it means")]
 pub enum InvalidKeySet {
     #[error("not a key set (JWKS): expected a JSON document with a list of keys")]
     Form,

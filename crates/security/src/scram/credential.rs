@@ -29,7 +29,6 @@ pub enum ScramHash {
 
 /// A number of iterations that Kafka refuses. The code for clients is UNACCEPTABLE_CREDENTIAL.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
-#[allow(missing_docs, reason = "each variant's text says what it means")]
 pub enum InvalidIterations {
     #[error("Too few iterations")]
     TooFew,
@@ -51,7 +50,6 @@ impl ScramHash {
         Self::ALL.into_iter().find(|hash| hash.code() == code)
     }
 
-    /// The mechanism's name.
     pub const fn mechanism(self) -> &'static str {
         match self {
             Self::Sha256 => "SCRAM-SHA-256",

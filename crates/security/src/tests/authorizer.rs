@@ -75,31 +75,27 @@ fn entries_decide_about_a_topic() {
 
 #[test]
 fn denial_of_a_group_covers_its_subgroups_and_its_rights_do_not() {
-    let mut acls = acls(&[
+    let acls = acls(&[
         "allow Group:/shop WRITE pay",
         "deny Group:/interns WRITE pay",
         "deny Group:a/b WRITE p~",
         "deny Group:/temp/ WRITE pay",
     ]);
-    for (groups, before, after) in [
-        (&["/shop"][..], true, true),
-        (&["/shop/night"], false, false),
-        (&["/shop", "/interns"], false, false),
-        (&["/shop", "/interns/2027"], true, false),
-        (&["/shop", "/interns/2027/spring"], true, false),
-        (&["/shop", "a/b/c"], true, false),
-        (&["/shop", "/temp/x"], true, false),
-        (&["/shop", "/interns-2027", "/former/interns", "a", "a/bc"], true, true),
+    for (groups, want) in [
+        (&["/shop"][..], true),
+        (&["/shop/night"], false),
+        (&["/shop", "/interns"], false),
+        (&["/shop", "/interns/2027"], false),
+        (&["/shop", "/interns/2027/spring"], false),
+        (&["/shop", "a/b/c"], false),
+        (&["/shop", "/temp/x"], false),
+        (&["/shop", "/interns-2027", "/former/interns", "a", "a/bc"], true),
     ] {
         let client =
             Client { principal: Principal::user("alice").in_groups(groups.iter().copied()), ..client("") };
-        for (is_on, want) in [(false, before), (true, after)] {
-            acls.deny_subgroups(is_on);
-            let one =
-                Authorizer::default().decide(&acls, &client, Operation::Write, ResourceType::Topic, "pay");
-            let any = Authorizer::default().decide_any(&acls, &client, Operation::Write, ResourceType::Topic);
-            assert_eq!((one.allows(), any.allows()), (want, want), "{groups:?} {is_on}");
-        }
+        let one = Authorizer::default().decide(&acls, &client, Operation::Write, ResourceType::Topic, "pay");
+        let any = Authorizer::default().decide_any(&acls, &client, Operation::Write, ResourceType::Topic);
+        assert_eq!((one.allows(), any.allows()), (want, want), "{groups:?}");
     }
 }
 

@@ -47,7 +47,7 @@ impl Actor {
         ACTOR.try_with(Self::clone).ok()
     }
 
-    /// The same, or else `client` at a port for HTTP.
+    /// As [`Self::current`], or else `client` at a port for HTTP.
     pub fn current_or(client: &Client) -> Self {
         Self::current().unwrap_or_else(|| Self::new(client, "", "Http"))
     }
@@ -100,38 +100,6 @@ impl Drop for Act {
         let outcome = if self.is_confirmed { "" } else { "requested, but not confirmed: " };
         for Line { what, before } in &self.lines {
             info!(target: TARGET, principal, %host, client_id, request, before, "{outcome}{}", on_one_line(what));
-        }
-    }
-}
-
-/// The form of [`Actor::begin_records`] in release 0.9.0.
-#[doc(hidden)]
-pub struct Change<'a> {
-    pub client: &'a Client,
-    pub records: Vec<Record>,
-    pub is_confirmed: bool,
-}
-
-impl Drop for Change<'_> {
-    fn drop(&mut self) {
-        Actor::current_or(self.client).begin_records(&Image::default(), &self.records).is_confirmed =
-            self.is_confirmed;
-    }
-}
-
-/// The form of [`Line::of_registry`] in release 0.9.0.
-#[doc(hidden)]
-pub struct RegistryChange<'a> {
-    pub client: Option<&'a Client>,
-    pub request: &'a RegistryRequest,
-    pub is_confirmed: bool,
-}
-
-impl Drop for RegistryChange<'_> {
-    fn drop(&mut self) {
-        if let Some(client) = self.client {
-            Actor::current_or(client).begin([Line::of_registry(self.request)]).is_confirmed =
-                self.is_confirmed;
         }
     }
 }

@@ -100,7 +100,7 @@ fn line(before: &Image, record: &Record) -> Option<Line> {
         | ClusterSecretSet(_)
         | ProducerIdsAllocated(_)
         | ProducerIdsMoved(_)
-        | ImportNoteSet(_)
+        | NoteSet(_)
         | RegistryStageSet(_)
         | MirroredAclSet(_)
         | MirroredSettingSet(_)

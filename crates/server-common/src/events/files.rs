@@ -31,12 +31,12 @@ impl EventFiles {
             fs::rename(&newer, older)?;
         }
         let mut file = OpenOptions::new().read(true).append(true).create(true).mode(0o640).open(newer)?;
-        let (length, mut last) = (file.metadata()?.len(), [b'\n']);
+        let (length, mut last) = (file.metadata()?.len(), *b"\n");
         if length > 0 {
             file.read_exact_at(&mut last, length - 1)?;
         }
         // A crash may have left half a line.
-        if last != [b'\n'] {
+        if last != *b"\n" {
             lines.insert(0, b'\n');
         }
         file.write_all(&lines).inspect_err(|_| drop(file.set_len(length)))

@@ -101,7 +101,7 @@ impl World {
     }
 
     fn found_cluster(&mut self) {
-        let mut genesis = features::format(&self.image, "sim", Some(Level::NEWEST));
+        let mut genesis = features::format(&self.image, "sim", Level::NEWEST);
         genesis.records.extend((0..NODES as i32).map(|id| broker(id).into()));
         genesis.records.push(ProducerIdsAllocated { next: SHARED_IDS }.into());
         self.commit(genesis);

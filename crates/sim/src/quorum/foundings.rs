@@ -22,7 +22,6 @@ const PACE_US: Time = 50_000;
 /// Commands after which a cluster must have committed.
 const ATTEMPTS: usize = 200;
 
-/// Runs a seed.
 pub fn run(seed: u64, trace: bool) -> Outline {
     let (mut random, views) = (Random::new(seed, 26), Views::default());
     // Either a single node gets a longer list of voters, or two of three voters lose their disks.
@@ -48,13 +47,13 @@ impl World {
     fn live(&mut self, founders: usize) -> Result<(), String> {
         let (old, new) = (Vec::from_iter(0..founders), Vec::from_iter(OLD + 1..NODES));
         // The history may be one of a release without identities.
-        let level = [Level::TEAMS, Level::FOUNDINGS][self.random.below(2)];
+        let level = [Level(11), founding::FIRST_LEVEL][self.random.below(2)];
         self.found(&old, level)?;
         let before = view(&self.views, OLD);
         self.cluster.stop(OLD, false);
         self.cluster.empty_all_but(OLD);
         self.views.lock().expect("no panic while the lock is held").retain(|node, _| *node == OLD);
-        self.found(&new, Level::FOUNDINGS)?;
+        self.found(&new, founding::FIRST_LEVEL)?;
         self.cluster.start(OLD);
         // Each restart of a new node brings an election, in which the old node may be asked or be a candidate.
         for _ in 0..3 {

@@ -88,7 +88,7 @@ fn broker_config() -> BrokerConfig {
 }
 
 fn new_cluster(store_id: u8) -> Image {
-    let mut records = features::format(&Image::default(), "sim", Some(Level::NEWEST)).records;
+    let mut records = features::format(&Image::default(), "sim", Level::NEWEST).records;
     records.extend((0..NODES as i32).map(|id| Record::from(crate::mirrors::broker(id))));
     records.push(TierStoreSet(Uuid([store_id; 16])).into());
     Image::default().with(1, &records)

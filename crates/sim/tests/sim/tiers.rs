@@ -40,7 +40,8 @@ fn each_rule_that_is_taken_back_is_noticed() {
     ];
     missed.retain(|(bug, how)| {
         let notices = |seed: &u64| {
-            milena_bug_switches::with(Some(*bug), || milena_sim::tiers::run(*seed)).is_err_and(|it| it.contains(how))
+            milena_bug_switches::with(Some(*bug), || milena_sim::tiers::run(*seed))
+                .is_err_and(|it| it.contains(how))
         };
         (1..300).find(notices).inspect(|seed| println!("{bug:?}: seed {seed}")).is_none()
     });

@@ -76,8 +76,7 @@ impl World {
         let (count, first) = ([3, 5][random.below(2)], random.below(ZONES));
         let mut zones =
             BTreeMap::from_iter((1..=count).map(|id| (BrokerId(id), (first + id as usize) % ZONES)));
-        let mut group = Membership::default();
-        group.controllers = zones.keys().copied().collect();
+        let mut group = Membership { controllers: zones.keys().copied().collect(), ..Membership::default() };
         group.voters.clone_from(&group.controllers);
         // In a fifth of the seeds the last zone has no broker.
         for zone in 0..ZONES - usize::from(random.per_mille(200)) {

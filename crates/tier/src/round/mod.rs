@@ -46,7 +46,6 @@ pub struct Sizes {
     pub object_bytes: usize,
     /// A chunk is read with one request.
     pub chunk_bytes: usize,
-    /// Entries of a page.
     pub page_entries: usize,
 }
 
@@ -66,7 +65,6 @@ pub struct Round<'a> {
     pub place: TierPointer,
     /// The sizes of new objects.
     pub sizes: Sizes,
-    /// The store.
     pub store: &'a dyn Store,
     /// Manifests and pages.
     pub parts: &'a dyn Parts,
@@ -79,7 +77,6 @@ pub struct Round<'a> {
 pub struct RoundResult {
     /// Bytes of the batches that it has uploaded.
     pub uploaded_bytes: u64,
-    /// Their objects.
     pub uploaded_objects: u64,
     /// Objects that it has deleted.
     pub deleted: u64,
@@ -190,8 +187,7 @@ impl Draft<'_> {
         let (bytes, objects) =
             self.manifest.listed().fold((0, 0), |sum, it| (sum.0 + it.bytes, sum.1 + it.objects));
         let Manifest { pointer, stored } = &mut self.manifest;
-        let foreign =
-            round.work.before.iter().filter(|it| it.owner != round.place.owner && round.work.notes_inherited);
+        let foreign = round.work.before.iter().filter(|it| it.owner != round.place.owner);
         stored
             .inherited
             .extend(foreign.map(|it| Inherited { owner: it.owner.0.to_vec().into(), end: it.end.0 }));

@@ -186,7 +186,6 @@ fn search_of(pointer: &TierPointer) -> Work {
         sweeps: true,
         suspects: Vec::new(),
         may_be_copy: false,
-        notes_inherited: false,
         deleted_to_ms: i64::MIN,
     }
 }

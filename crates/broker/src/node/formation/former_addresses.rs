@@ -123,12 +123,11 @@ pub(crate) fn find(
 }
 
 async fn ask_one(own: &JoinService, address: &str) -> Result<Vec<String>, String> {
-    match own.security.former_addresses(address).await.map_err(|why| format!("{address}: {why}"))? {
-        Some(answer) if answer.cluster_id != own.cluster_id() => {
-            Err(format!("{address} belongs to another cluster"))
-        }
-        answer => Ok(answer.unwrap_or_default().addresses),
+    let answer = own.security.former_addresses(address).await.map_err(|why| format!("{address}: {why}"))?;
+    if answer.cluster_id != own.cluster_id() {
+        return Err(format!("{address} belongs to another cluster"));
     }
+    Ok(answer.addresses)
 }
 
 /// Bootstrap servers may be other names of the same nodes, so they alone contradict nothing.

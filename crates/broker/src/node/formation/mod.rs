@@ -28,7 +28,6 @@ use milena_monitoring::http::progress::Progress;
 use milena_peer::message::{HelloRequest, Peer, Stage};
 use milena_quorum::{Founding, StoredLog};
 use milena_replica_manager::data_dir::DataDir;
-use milena_wire::Uuid;
 use tokio::time::Instant;
 use tracing::{info, warn};
 

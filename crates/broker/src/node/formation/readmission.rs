@@ -9,16 +9,8 @@ use milena_quorum::{GroupId, NodeId};
 
 use super::{JoinService, LEADER_TIMEOUT};
 
-/// Why the node is not readmitted.
-pub(super) enum Obstacle {
-    /// Ask again; the text says what is missing.
-    Wait(String),
-    /// A leader runs a release that cannot readmit voters.
-    EarlierRelease,
-}
-
-/// Succeeds if this node may start its Raft groups.
-pub(super) async fn ask(own: &JoinService, peers: &Peers) -> Result<(), Obstacle> {
+/// Succeeds if this node may start its Raft groups. The error says what is missing.
+pub(super) async fn ask(own: &JoinService, peers: &Peers) -> Result<(), String> {
     let mut groups = vec![GroupId::COORDINATION, GroupId::CLUSTER];
     while let Some(group) = groups.pop() {
         groups.extend(ask_group(own, peers, group).await?);
@@ -27,7 +19,7 @@ pub(super) async fn ask(own: &JoinService, peers: &Peers) -> Result<(), Obstacle
 }
 
 /// Asks all nodes, since one that was replaced may still call itself the leader. Returns the further groups to ask.
-async fn ask_group(own: &JoinService, peers: &Peers, group: GroupId) -> Result<Vec<GroupId>, Obstacle> {
+async fn ask_group(own: &JoinService, peers: &Peers, group: GroupId) -> Result<Vec<GroupId>, String> {
     let ask_if_leader = |node: NodeId| async move {
         let group = u32::from(group.0);
         let status = peers.status(node, StatusRequest { group, verifies: false }, LEADER_TIMEOUT).await;
@@ -41,16 +33,13 @@ async fn ask_group(own: &JoinService, peers: &Peers, group: GroupId) -> Result<V
     let mut reason = "no leader answers; a majority of its voters must run with their data".to_owned();
     while let Some(answer) = answers.next().await {
         match answer {
-            Some(Ok(Some(it))) if it.is_readmitted => {
+            Some(Ok(it)) if it.is_readmitted => {
                 return Ok(it.further_groups.into_iter().map(|id| GroupId(id as u8)).collect());
             }
-            Some(Ok(Some(it))) => reason = it.obstacle,
-            Some(Ok(None)) => return Err(Obstacle::EarlierRelease),
+            Some(Ok(it)) => reason = it.obstacle,
             Some(Err(error)) => reason = error.to_string(),
             None => {}
         }
     }
-    Err(Obstacle::Wait(format!(
-        "the Raft group {group} to readmit this voter, which has lost its log: {reason}"
-    )))
+    Err(format!("the Raft group {group} to readmit this voter, which has lost its log: {reason}"))
 }

@@ -1,5 +1,8 @@
 //! Tests of a new node's decisions, with one table per situation.
 
+use milena_levels::Level;
+use milena_metadata::BrokerId;
+use milena_metadata::decide::floor::BelowFloor;
 use milena_peer::message::{HelloResponse, Peer, Stage};
 use milena_wire::Uuid;
 
@@ -33,6 +36,7 @@ fn response(node: u64, stage: Stage, cluster_id: &str, voters: &[u64]) -> HelloR
         stage: stage.into(),
         cluster_id: cluster_id.to_owned(),
         voters: peers(voters),
+        newest_level: Level::NEWEST.0 as _,
         ..Default::default()
     }
 }
@@ -201,5 +205,14 @@ fn what_would_be_two_clusters_is_refused() {
         ),
     ] {
         assert_eq!(judge(me, &answers), Err(refusal));
+    }
+}
+
+#[test]
+fn node_of_an_earlier_release_is_neither_joined_nor_a_fellow_founder() {
+    for other in [new(2, &[1, 2, 3]), leader(2, "c", &[2])] {
+        let answers = [answer(HelloResponse { newest_level: 11, ..other }), silence(3)];
+        let want = BelowFloor::EarlierRelease { node: BrokerId(2), newest: Level(11) };
+        assert_eq!(judge(&new_node(1, &[1, 2, 3]), &answers), Err(want.into()));
     }
 }

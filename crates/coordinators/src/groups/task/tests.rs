@@ -8,7 +8,6 @@ use futures_util::future::{BoxFuture, ready};
 use futures_util::stream::BoxStream;
 use milena_cluster::Committed;
 use milena_group::{BareHeartbeat, ConsumerHeartbeat, Heartbeat, Join, Protocol, Refusal, Sync};
-use milena_levels::Level;
 use milena_quorum::message::{
     AppendRequest, AppendResponse, SnapshotChunk, SnapshotResponse, TransferLeaderRequest,
     TransferLeaderResponse, VoteRequest, VoteResponse,
@@ -159,7 +158,7 @@ async fn an_isolated_coordinator_refuses_requests_without_delay() {
     let stop = CancellationToken::new();
     let (coordination, calls) = Coordination::new(state.groups.clone(), raft.handle(), TIMEOUT);
     let settings = Settings { initial_rebalance_delay_ms: 0, ..Settings::default() };
-    tokio::spawn(run(calls, raft, state.groups, settings, Catalogs::empty(Level::NEWEST), stop.clone()));
+    tokio::spawn(run(calls, raft, state.groups, settings, Catalogs::empty(), stop.clone()));
     until(true, || coordination.join(join()).map(|joined| joined.is_ok())).await;
     let (group, member_id) = ("g".to_owned(), "c-1".to_owned());
     let sync = Sync {
@@ -212,23 +211,4 @@ async fn an_isolated_coordinator_refuses_requests_without_delay() {
     stop.cancel();
     first.shutdown().await;
     second.shutdown().await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn command_of_a_higher_level_than_the_clusters_is_not_written() {
-    let dir = tempfile::tempdir().unwrap();
-    let node = Node::open(NodeConfig::single(dir.path(), NodeId(1))).await.unwrap();
-    let (state, stop) = (CoordinationState::default(), CancellationToken::new());
-    let machine = CoordinationMachine::new(state.clone(), Committed::new());
-    let raft = node.start(GroupId::COORDINATION, machine).await.unwrap();
-    let (coordination, calls) =
-        Coordination::new(state.groups.clone(), raft.handle(), Duration::from_secs(60));
-    let settings = Settings { initial_rebalance_delay_ms: 0, ..Settings::default() };
-    tokio::spawn(run(calls, raft, state.groups, settings, Catalogs::empty(Level::FIRST), stop.clone()));
-    until(true, || coordination.join(join()).map(|joined| joined.is_ok())).await;
-    let refused = coordination.consumer_heartbeat(consumer_join()).await;
-    assert_eq!(refused, Err(Refusal::CoordinatorNotAvailable.into()));
-    assert!(!coordination.read().await.unwrap().contains("new"));
-    stop.cancel();
-    node.shutdown().await;
 }

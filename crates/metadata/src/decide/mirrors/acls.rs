@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 
-use milena_levels::Ability;
 use milena_security::{Acl, PatternType, Permission, ResourceType, WILDCARD};
 
 use super::mirror_set;
@@ -37,13 +36,9 @@ pub fn follow_acls(image: &Image, mirror: &str, source: &BTreeSet<Acl>) -> Decis
             decision.records.push(AclRemoved(acl.clone()).into());
         }
         copied_acls.remove(acl);
-        if image.level().allows(Ability::Transfers) {
-            decision
-                .records
-                .push(MirroredAclSet { mirror: mirror.to_owned(), acl: acl.clone(), is_copied }.into());
-        } else if is_copied {
-            copied_acls.insert(acl.clone());
-        }
+        decision
+            .records
+            .push(MirroredAclSet { mirror: mirror.to_owned(), acl: acl.clone(), is_copied }.into());
     }
     if copied_acls != before.copied_acls {
         decision.records.push(mirror_set(Mirror { copied_acls, ..Mirror::clone(before) }));

@@ -1,7 +1,6 @@
 //! A copy gets as many replicas and as high a `min.insync.replicas` as its source, as far as the brokers allow.
 
 use milena_config::{BrokerConfig, Overrides, TopicConfig};
-use milena_levels::Ability;
 
 use crate::decide::broker_lists::BrokerList;
 use crate::decide::{configs, safe_default};
@@ -39,27 +38,21 @@ pub(super) fn raise_minimum(overrides: &mut Overrides, config: &BrokerConfig, th
     is_lower
 }
 
-/// What the metadata may remember of the source.
-pub(super) fn stored(image: &Image, theirs: Durability) -> Durability {
-    if image.level().allows(Ability::Transfers) { theirs } else { Durability::default() }
-}
-
 /// Notes a change at the source. A minimum that rises there rises here; an operator may lower it afterwards.
 pub(super) fn follow(
     image: &Image,
     config: &BrokerConfig,
     entry: &MirroredTopic,
-    theirs: Durability,
+    at_source: Durability,
 ) -> Vec<Record> {
-    let at_source = stored(image, theirs);
     if at_source == entry.at_source || at_source.min_isr == 0 {
         return Vec::new();
     }
     let mut records = vec![MirroredTopicSet(MirroredTopic { at_source, ..entry.clone() }).into()];
     let resource = Resource::Topic(entry.name.clone());
     let mut overrides = Overrides::clone(&image.overrides(&resource));
-    if (1..theirs.min_isr).contains(&entry.at_source.min_isr)
-        && raise_minimum(&mut overrides, config, theirs.min_isr)
+    if (1..at_source.min_isr).contains(&entry.at_source.min_isr)
+        && raise_minimum(&mut overrides, config, at_source.min_isr)
     {
         records.extend(configs::move_minimum(image, config, &resource, &overrides));
         records

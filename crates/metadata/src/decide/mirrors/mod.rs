@@ -29,7 +29,6 @@ pub const LEAST_EPOCH_DISTANCE: i32 = 100;
 
 /// Why a command about a mirror is refused.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
-#[allow(missing_docs, reason = "each variant's text says what it means")]
 pub enum MirrorRefusal {
     #[error("a mirror's name has 1 to 64 letters, digits, '.', '_' or '-'")]
     InvalidName,

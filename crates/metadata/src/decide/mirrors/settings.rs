@@ -4,12 +4,9 @@ use std::collections::BTreeSet;
 
 use milena_config::tables::topic::{Travel, travel};
 use milena_config::{BrokerConfig, Overrides, TopicConfig, describe, tables};
-use milena_levels::Level;
 
 use super::durability::{MIN_ISR, raise_minimum};
 use crate::decide::configs::MAX_VALUE;
-use crate::records::ConfigSet;
-use crate::{Record, Resource};
 
 /// The setting that a compacted topic cannot have.
 pub(super) const TIERING: &str = "remote.storage.enable";
@@ -20,7 +17,6 @@ const LIFTED: &str = "";
 /// A setting of a topic as the source describes it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SourceSetting {
-    /// Its name.
     pub name: String,
     /// Its value; `None` if it is secret or has none.
     pub value: Option<String>,
@@ -78,25 +74,6 @@ impl Chosen {
         if raise_minimum(&mut self.overrides, config, self.min_isr) {
             self.left_out.retain(|(name, _)| name != MIN_ISR);
         }
-        self
-    }
-
-    /// Leaves out the settings that a cluster at `level` cannot store.
-    #[must_use]
-    pub fn within(mut self, level: Level) -> Self {
-        self.overrides.retain(|name, value| {
-            let set = ConfigSet {
-                resource: Resource::Topic(String::new()),
-                name: name.clone(),
-                value: Some(value.clone()),
-            };
-            let Some(ability) = Record::from(set).ability().filter(|it| !level.allows(*it)) else {
-                return true;
-            };
-            let reason = format!("it needs level {}; run `milena cluster upgrade finalize`", ability.level());
-            self.left_out.push((name.clone(), reason));
-            false
-        });
         self
     }
 }

@@ -17,10 +17,8 @@ use crate::mirror::{Durability, Mirror, MirrorFault, MirrorState, MirroredTopic}
 use crate::records::{ConfigSet, MirroredTopicSet, TierFolderSet};
 use crate::{Image, PublicTopicId, Record, Refusal, Resource, Topic};
 
-/// A topic of the source.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct SourceTopic {
-    /// Its name.
     pub name: String,
     /// Its id; zero if the source has no topic ids.
     pub id: Uuid,
@@ -124,7 +122,7 @@ pub(super) fn create(
     records.iter_mut().for_each(|record| adopt(record, id, theirs));
     let (name, state) = (theirs.name.clone(), mirror.state);
     let (mirror, reason) = (mirror.name.clone(), String::new());
-    let at_source = durability::stored(image, theirs.durability);
+    let at_source = theirs.durability;
     let entry =
         MirroredTopic { id, name, mirror, source_id: theirs.id, state, since_ms: now_ms, reason, at_source };
     records.push(MirroredTopicSet(entry).into());

@@ -3,9 +3,7 @@
 use super::*;
 use crate::convert::log_id_to;
 use crate::sim_disk::{Fault, SimDisk};
-use crate::state::sum;
 use crate::types::log_id;
-use prost::Message;
 
 const GROUPS: [GroupId; 2] = [GroupId::CLUSTER, GroupId::COORDINATION];
 const IDENTITY: [u8; 16] = [7; 16];
@@ -110,24 +108,15 @@ fn table_that_was_being_written_at_a_kill_is_left_out_and_its_blocks_are_removed
 }
 
 #[test]
-fn trees_of_an_earlier_release_are_read_and_then_replaced() {
+fn trees_of_an_earlier_release_are_dropped() {
     let root = tempfile::tempdir().unwrap();
     let db = open_sled(root.path());
     db.insert("log identity", &IDENTITY).unwrap();
-    db.insert("current 1", &1_u64.to_be_bytes()).unwrap();
-    // The last tree was never made the current one.
-    for (group, generation, value) in [(0, 0, "1"), (1, 1, "2"), (1, 2, "3")] {
-        let tree = db.open_tree(format!("group {group} generation {generation}")).unwrap();
-        let (sum, applied) = (sum::of_pair(b"a", value.as_bytes()), at(5).encode_to_vec());
-        tree.insert("pa", value).unwrap();
-        tree.insert("s", [&sum.to_be_bytes()[..], &applied].concat()).unwrap();
-        tree.insert("a", applied).unwrap();
-    }
+    db.open_tree("group 0 generation 0").unwrap().insert("pa", "1").unwrap();
     drop(db);
-    assert_eq!(reopened(root.path()), ["5: a=1", "5: a=2"]);
-    open(&SimDisk::default(), root.path())[0].store().unwrap();
+    store(&open(&SimDisk::default(), root.path())[0], 5, &[("b", 2)]).unwrap();
     assert_eq!(open_sled(root.path()).tree_names().len(), 1);
-    assert_eq!(reopened(root.path()), ["5: a=1", "5: a=2"]);
+    assert_eq!(reopened(root.path())[0], "5: b=2");
 }
 
 #[test]

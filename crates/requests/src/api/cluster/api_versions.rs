@@ -65,7 +65,7 @@ pub(crate) fn answer(context: Context<Arc<Cluster>>, request: ApiVersionsRequest
             .map(|feature| SupportedFeatureKey {
                 name: feature.name.into(),
                 min_version: feature.min,
-                max_version: feature.max_at(image.level()),
+                max_version: feature.max,
             })
             .collect(),
         finalized_features_epoch: image.index() as i64,

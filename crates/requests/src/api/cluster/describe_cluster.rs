@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use milena_cluster::{Cluster, raft_leadership, releases};
 use milena_levels::{LEVELS, Level};
-use milena_metadata::decide::upgrade::{Member, UpgradeBlocker, blockers, release_of};
+use milena_metadata::decide::upgrade::{Member, UpgradeBlocker, blockers};
 use milena_quorum::NodeId;
 use milena_security::{CLUSTER_NAME, Operation, ResourceType};
 use milena_wire::describe_cluster::{
@@ -52,7 +52,7 @@ pub fn answer(context: Context<Arc<Cluster>>, request: DescribeClusterRequest) -
     }
 }
 
-/// The same, with the release of each node and the state of a rolling upgrade.
+/// As [`answer`], with the release of each node and the state of a rolling upgrade.
 pub async fn with_upgrade(
     context: Context<Arc<Cluster>>,
     request: DescribeClusterRequest,
@@ -137,7 +137,7 @@ async fn upgrade(cluster: &Cluster) -> Upgrade {
     Upgrade {
         level: level.0,
         next_level: next.0,
-        unlocks: unlocked.map(|(_, words)| Text::from(*words)).collect(),
+        unlocks: unlocked.map(|words| Text::from(*words)).collect(),
         in_the_way: blockers(&image, &members, next).iter().map(text).collect(),
         finalize: cluster.settings().upgrade_finalize().into(),
         members: members.iter().map(member).collect(),
@@ -150,10 +150,9 @@ fn member(member: &Member) -> UpgradeMember {
         None => UpgradeMember { node_id, ..Default::default() },
         Some(said) => UpgradeMember {
             node_id,
-            release: Some(release_of(said).into()),
+            release: Some(said.release.as_str().into()),
             newest_level: said.newest.0,
-            // The first release does not tell.
-            up_ms: if said.release.is_empty() { -1 } else { said.up_for.as_millis() as i64 },
+            up_ms: said.up_for.as_millis() as i64,
         },
     }
 }

@@ -12,7 +12,6 @@ use milena_group::{
     BareHeartbeat, ConsumerHeartbeat, GroupType, HeartbeatRefused, JOIN_EPOCH, MemberUpdate, Refusal,
     TopicId, TopicPattern, by_topic,
 };
-use milena_levels::Ability;
 use milena_metadata::PublicTopicId;
 use milena_metadata::records::GROUP_VERSION;
 use milena_server_common::settings::Settings;
@@ -93,7 +92,7 @@ async fn answer(
 
 /// Refuses as Apache Kafka does with `group.version` at 0.
 pub(super) fn check_enabled(view: &View, settings: &Settings) -> Result<(), HeartbeatRefused> {
-    check_protocol(view, settings, GroupType::Consumer, GROUP_VERSION, Ability::ConsumerGroups)
+    check_protocol(view, settings, GroupType::Consumer, GROUP_VERSION)
 }
 
 /// Refuses a type of group that the broker does not list, or whose feature is at 0.
@@ -102,15 +101,15 @@ pub(crate) fn check_protocol(
     settings: &Settings,
     group_type: GroupType,
     feature: &str,
-    ability: Ability,
 ) -> Result<(), HeartbeatRefused> {
     let (image, name) = (view.image(), group_type.name());
     let is_listed = settings.broker().group_coordinator_rebalance_protocols().iter().any(|it| it == name);
-    let remedy = match () {
-        () if !is_listed => format!("add {name} to group.coordinator.rebalance.protocols"),
-        () if image.feature(feature) > 0 => return Ok(()),
-        () if image.level().allows(ability) => format!("run kafka-features upgrade --feature {feature}=1"),
-        () => "run milena cluster upgrade finalize".to_owned(),
+    let remedy = if !is_listed {
+        format!("add {name} to group.coordinator.rebalance.protocols")
+    } else if image.feature(feature) == 0 {
+        format!("run kafka-features upgrade --feature {feature}=1")
+    } else {
+        return Ok(());
     };
     let message = format!(
         "the {name} protocol is not enabled in this cluster; set group.protocol=classic, or {remedy}"
@@ -148,10 +147,7 @@ fn heartbeat(
         rack_id: request.rack_id.as_ref().map(Text::to_string),
         client_id: caller.client_id.to_string(),
         client_host: format!("/{}", caller.session.peer.ip()),
-        principal: match &caller.session.client.principal {
-            principal if image.level() >= milena_levels::Level::TEAMS => principal.encode(),
-            principal => principal.as_str().to_owned(),
-        },
+        principal: caller.session.client.principal.encode(),
         rebalance_timeout_ms: Some(request.rebalance_timeout_ms).filter(|it| *it != -1),
         topics: request.subscribed_topic_names.as_ref().map(|it| it.iter().map(Text::to_string).collect()),
         pattern: request.subscribed_topic_regex.as_deref().map(compile).transpose()?,

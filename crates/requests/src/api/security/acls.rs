@@ -4,8 +4,6 @@
 use std::sync::Arc;
 
 use milena_cluster::{Cluster, Explained};
-use milena_levels::Level;
-use milena_metadata::TooEarly;
 use milena_metadata::decide::acls;
 use milena_security::{Acl, AclFields, AclFilter, FilterFields};
 use milena_wire::create_acls::{AclCreation, AclCreationResult, CreateAclsRequest, CreateAclsResponse};
@@ -94,14 +92,6 @@ pub(crate) async fn create(context: Context<Arc<Cluster>>, request: CreateAclsRe
         let invalid = |why: String| Explained::new(ErrorCode::InvalidRequest, why);
         let acl = Acl::new(fields).map_err(|error| invalid(error.to_string()))?;
         acl.host.check().map_err(|error| invalid(error.to_string()))?;
-        // An earlier release would store it, and let the members in. Without groups it applies to no client anyway.
-        let (needs, cluster) = (Level::TEAMS, context.parts.view.image().level());
-        if acl.denies_group() && cluster < needs && context.session.access.reads_groups() {
-            return Err(Explained::new(
-                ErrorCode::UnsupportedVersion,
-                TooEarly { needs, cluster }.to_string(),
-            ));
-        }
         Ok(acl)
     };
     let asked: Vec<Result<Acl, Explained>> = match context.session.access.has_rules() {

@@ -6,7 +6,6 @@
 use std::sync::Arc;
 
 use milena_cluster::Cluster;
-use milena_levels::Level;
 use milena_metadata::decide::{Decision, delegation_tokens as tokens};
 use milena_metadata::{Image, Refusal};
 use milena_security::delegation_token::{credentials, digest, hmac};
@@ -73,8 +72,7 @@ pub(crate) async fn create(
     let salts = [milena_random::bytes::<16>().to_vec(), milena_random::bytes::<16>().to_vec()];
     let credentials = tokio::task::spawn_blocking(move || credentials(&password, salts));
     // A password of the owner's name says nothing about the groups of a provider's user.
-    let may_have_groups =
-        context.session.is_of_provider && context.parts.view.image().level() >= Level::RESTORES;
+    let may_have_groups = context.session.is_of_provider;
     let token = DelegationToken {
         id,
         owner: owner.clone(),

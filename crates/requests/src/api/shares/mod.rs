@@ -14,7 +14,6 @@ use milena_cluster::Explained;
 use milena_coordinators::error_codes::group_code;
 use milena_coordinators::groups::Coordination;
 use milena_group::{GroupType, Refusal};
-use milena_levels::Ability;
 use milena_metadata::records::SHARE_VERSION;
 use milena_server_common::view::View;
 use milena_wire::ErrorCode;
@@ -23,18 +22,12 @@ use crate::api::groups::describe_groups::not_found;
 
 /// Refuses as Apache Kafka does with `share.version` at 0.
 fn check_enabled(view: &View) -> Result<(), Explained> {
-    let image = view.image();
-    let remedy = match () {
-        () if image.feature(SHARE_VERSION) > 0 => return Ok(()),
-        () if image.level().allows(Ability::ShareGroups) => {
-            "kafka-features upgrade --feature share.version=1"
-        }
-        () => "milena cluster upgrade finalize",
-    };
-    Err(Explained::new(
-        ErrorCode::UnsupportedVersion,
-        format!("share groups are not enabled in this cluster; run {remedy}"),
-    ))
+    if view.image().feature(SHARE_VERSION) > 0 {
+        return Ok(());
+    }
+    let why =
+        "share groups are not enabled in this cluster; run kafka-features upgrade --feature share.version=1";
+    Err(Explained::new(ErrorCode::UnsupportedVersion, why))
 }
 
 /// A refusal of the coordinator, with what to do about it.

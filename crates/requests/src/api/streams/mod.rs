@@ -11,7 +11,6 @@ use std::sync::Arc;
 use milena_cluster::Cluster;
 use milena_coordinators::groups::Coordination;
 use milena_group::{GroupType, HeartbeatRefused};
-use milena_levels::Ability;
 use milena_metadata::records::STREAMS_VERSION;
 use milena_wire::Text;
 
@@ -21,13 +20,7 @@ type Parts = (Coordination, Arc<Cluster>);
 
 /// Refuses as Apache Kafka does with `streams.version` at 0.
 fn check_enabled(cluster: &Cluster) -> Result<(), HeartbeatRefused> {
-    check_protocol(
-        &cluster.view,
-        &cluster.settings,
-        GroupType::Streams,
-        STREAMS_VERSION,
-        Ability::StreamsGroups,
-    )
+    check_protocol(&cluster.view, &cluster.settings, GroupType::Streams, STREAMS_VERSION)
 }
 
 fn strings(texts: &[Text]) -> Vec<String> {

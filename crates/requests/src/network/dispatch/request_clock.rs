@@ -25,7 +25,7 @@ pub(crate) struct RequestClock {
     latest: Instant,
     /// When the latest intended wait ended.
     waited_until: Instant,
-    in_progress: SmallVec<[InProgress; 1]>,
+    in_progress: SmallVec<InProgress, 1>,
 }
 
 struct InProgress {

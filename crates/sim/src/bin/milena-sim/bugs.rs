@@ -10,7 +10,8 @@ use crate::arguments::{Arguments, World};
 pub(crate) fn hunt_bugs(only: &str, arguments: &Arguments) -> ExitCode {
     println!("| switch | the mistake | seeds until noticed | how |");
     println!("|---|---|---|---|");
-    for &bug in milena_bug_switches::Bug::ALL.iter().filter(|it| only.is_empty() || format!("{it:?}") == only) {
+    for &bug in milena_bug_switches::Bug::ALL.iter().filter(|it| only.is_empty() || format!("{it:?}") == only)
+    {
         let found = hunted(bug, arguments);
         let (seeds, how) = match found {
             Some((seeds, what)) => (seeds.to_string(), what),
