@@ -26,7 +26,7 @@ cargo_test() {
 
 # All but the simulator's: many of these tests have deadlines, so they cannot run on idle time.
 cargo_tests() {
-    echo /deps/sim- >>"$MILENA_TEST_PASSED"
+    echo /out/sim- >>"$MILENA_TEST_PASSED"
     cargo_test "--once 600" "$@"
 }
 

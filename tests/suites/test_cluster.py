@@ -1,4 +1,4 @@
-# suite: cluster, part cluster, alone, core, covers scheduler check cluster controller liveness metadata partition peer quorum replica replica-manager roles
+# suite: cluster, part cluster, alone, core, covers scheduler history-check cluster controller liveness metadata partition peer quorum replica replica-manager
 """Three brokers and what happens to them under real clients: nothing acknowledged is lost, repeated or out of order.
 
 MILENA_CLUSTER_CLIENTS names the producers (drivers with a `load` command), MILENA_GAP the seconds for which a producer may be

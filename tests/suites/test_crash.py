@@ -1,4 +1,4 @@
-# suite: crash, part storage, alone, core, covers log disk replica replica-manager quorum state
+# suite: crash, part storage, alone, core, covers log disk replica replica-manager quorum state-machine
 """kill -9 and restart: what was acknowledged is there, once and in order; a clean restart is quick.
 
 The producers are idempotent and keep their promise list on disk of their own: each remembers what it was told. MILENA_KILLS

@@ -1,4 +1,4 @@
-# suite: dev, part tools, beside others, core, covers formatting drill cli tool-common
+# suite: dev, part tools, beside others, core, covers storage-format drill cli tool-common
 """`milena dev`: a cluster in one command, which obeys lines of its input and leaves nothing behind."""
 
 import contextlib

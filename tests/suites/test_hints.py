@@ -1,4 +1,4 @@
-# suite: hints, part tools, beside others, covers tools
+# suite: hints, part tools, beside others, covers commands
 """Commands say why they print nothing or fail, and do not fail for what is harmless."""
 
 import os

@@ -1,4 +1,4 @@
-# suite: incidents, part cluster, beside others, covers operations
+# suite: incidents, part cluster, beside others, covers monitoring
 """What health, doctor, events, balancer and console say while something is wrong, and while nothing is."""
 
 import html
@@ -11,7 +11,7 @@ import pytest
 from confluent_kafka import Consumer, Producer
 from harness.broker import KIND, Broker
 from harness.cluster import Cluster, Isolated
-from harness.monitoring import PATIENT, answers, get, milena, milena_json, scrape, with_http
+from harness.monitoring import PATIENT, all_with_http, answers, get, milena, milena_json, scrape, with_http
 from harness.waiting import until
 
 pytestmark = pytest.mark.skipif(KIND == "apache", reason="the tools are Milena's")
@@ -44,15 +44,9 @@ def has_condition(cluster, broker, condition):
     until(lambda: reported() == [(1, "up"), (2, "up"), (3, "up"), (broker, condition)], reported)
 
 
-def with_consoles(cluster):
-    for broker in cluster.brokers.values():
-        with_http(broker)
-    return cluster
-
-
 def four_brokers(directory, settings):
     """Of which the last does not vote."""
-    cluster = with_consoles(Cluster(directory, {**PATIENT, **settings}, count=4))
+    cluster = all_with_http(Cluster(directory, {**PATIENT, **settings}, count=4))
     for broker in cluster.brokers.values():
         broker.settings["controller.quorum.voters"] = broker.settings["controller.quorum.voters"].rsplit(",", 1)[0]
     last = cluster.brokers[4]
@@ -128,7 +122,7 @@ def test_planned_stops_are_no_deaths_and_a_death_is_one_incident(tmp_path):
 
 def test_console_knows_the_voters_on_groups_as_the_probe_does(tmp_path):
     settings = {**PATIENT, "min.insync.replicas": "1"}
-    with with_consoles(Isolated(tmp_path, settings, brokers=3, controllers=1)) as cluster:
+    with all_with_http(Isolated(tmp_path, settings, brokers=3, controllers=1)) as cluster:
         asked, other = cluster.brokers[1], cluster.brokers[2]
         cluster.create("t")
         shows(asked, "broker?broker=2", "If this broker stops: nothing breaks")

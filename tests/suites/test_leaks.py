@@ -1,4 +1,4 @@
-# suite: leaks, part groups, alone, covers group coordinators quorum operations
+# suite: leaks, part groups, alone, covers group coordinators quorum monitoring
 """An application that leaks groups costs little memory, no election, and a bounded number of series."""
 
 import struct

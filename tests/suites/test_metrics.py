@@ -1,4 +1,4 @@
-# suite: metrics, part cluster, beside others, covers operations reports http deploy/monitoring
+# suite: metrics, part cluster, beside others, covers monitoring reports http deploy/monitoring
 """What the broker's own metrics tell after clients have done something."""
 
 import re

@@ -1,4 +1,4 @@
-# suite: roles, part cluster, needs java, alone, covers roles cluster controller quorum
+# suite: roles, part cluster, needs java, alone, covers replica cluster controller quorum
 """Nodes of one role each, as Apache's isolated examples have them: three controllers that keep nothing, three brokers that never
 vote on metadata. Groups are coordinated by brokers all the same, and every single node may die."""
 
@@ -41,37 +41,9 @@ def whole_again(request):
 def commit(cluster, group, topic):
     """Commits the next number as the offset of partition 0 and reads it back, from whoever coordinates."""
     offset = next(offsets)
-    partition = {"partition_index": 0, "committed_offset": offset, "committed_leader_epoch": -1, "committed_metadata": ""}
-
-    def done():
-        try:
-            with Peer(cluster.brokers[cluster.coordinator(group)].address) as peer:
-                answer = peer.ask(
-                    "OffsetCommit", 7, group_id=group, generation_id_or_member_epoch=-1, member_id="", group_instance_id=None,
-                    topics=[{"name": topic, "partitions": [partition]}],
-                )
-                if answer["topics"][0]["partitions"][0]["error_code"]:
-                    return False
-                return committed(peer, group, topic) == offset
-        except (OSError, IndexError):
-            return False
-
-    until(done, lambda: f"offset {offset} was not committed")
+    cluster.commit(group, topic, offset)
+    until(lambda: cluster.committed(group, topic) == offset, f"offset {offset} is not read back")
     return offset
-
-
-def committed(peer, group, topic):
-    answer = peer.ask("OffsetFetch", 5, group_id=group, topics=[{"name": topic, "partition_indexes": [0]}], require_stable=False)
-    return answer["topics"][0]["partitions"][0]["committed_offset"]
-
-
-def recalled(cluster, group, topic):
-    """What whoever coordinates says is committed; nothing while nobody does."""
-    try:
-        with Peer(cluster.brokers[cluster.coordinator(group)].address) as peer:
-            return committed(peer, group, topic)
-    except (OSError, IndexError):
-        return None
 
 
 def voters(cluster):
@@ -127,7 +99,7 @@ def test_any_one_node_may_die(cluster):
         cluster.brokers[victim].kill()
         load.wait_acked(50)
         until(lambda: cluster.coordinator("lasting") != victim, "the dead broker coordinates")
-        until(lambda: recalled(cluster, "lasting", "lasting") == before, lambda: recalled(cluster, "lasting", "lasting"))
+        until(lambda: cluster.committed("lasting", "lasting") == before, lambda: cluster.committed("lasting", "lasting"))
         commit(cluster, "lasting", "lasting")
         judged(cluster, load)
     finally:
@@ -141,7 +113,7 @@ def test_all_controllers_restart_and_nothing_is_forgotten(cluster):
     before = commit(cluster, "kept", "kept")
     for controller in cluster.controllers.values():
         controller.kill()
-    until(lambda: recalled(cluster, "kept", "kept") == before, lambda: recalled(cluster, "kept", "kept"))
+    until(lambda: cluster.committed("kept", "kept") == before, lambda: cluster.committed("kept", "kept"))
     cluster.make_whole()
     cluster.wait_whole("kept")
     PRODUCER.run("produce", cluster.bootstrap, "kept", "none", "all", "1", 10, lately())

@@ -22,7 +22,7 @@ def test_case(case):
 """
 # Stands in for cargo: each selected crate has one test program.
 CARGO = """#!/bin/bash
-mkdir -p target/debug/deps && touch target/debug/milena
+mkdir -p target/debug/out && touch target/debug/milena
 case "$*" in
 clippy*) note clippy ;;
 *--skip*) note simulator ;;
@@ -30,7 +30,7 @@ clippy*) note clippy ;;
 *--no-fail-fast*)
     for crate in cli log sim; do
         [[ $* == *--workspace* || $* == *milena-$crate* ]] || continue
-        program=$PWD/target/debug/deps/$crate-1
+        program=$PWD/target/debug/out/$crate-1
         printf '#!/bin/sh\\nnote %s' $crate >$program && chmod +x $program
         $(env | sed -n 's/^CARGO_TARGET_.*_RUNNER=//p') $program || code=1
     done

@@ -1,4 +1,4 @@
-# suite: teams, part security, beside others, covers requests operations admin
+# suite: teams, part security, beside others, covers requests monitoring admin
 """Many teams on one cluster: the tools name a careless one, and its budgets stop only itself."""
 
 import contextlib
@@ -14,7 +14,7 @@ from harness.cluster import Cluster
 from harness.console import request, standalone
 from harness.disks import small_disk
 from harness.mirrors import Mirror
-from harness.monitoring import PATIENT, milena, milena_json, scrape, tool, values, with_http
+from harness.monitoring import PATIENT, findings, milena, milena_json, scrape, tool, values, with_http
 from harness.producing import send
 from harness.waiting import until
 from harness.wire import Peer
@@ -55,10 +55,6 @@ def set_budgets(broker, **budgets):
     """With Apache's syntax. `connections` stands for milena.budget.connections."""
     settings = ",".join(f"milena.budget.{name.replace('_', '.')}=[{value}]" for name, value in budgets.items())
     milena(broker, "kafka-configs", "--alter", "--broker-defaults", "--add-config", settings)
-
-
-def findings(broker):
-    return milena_json(broker, "doctor", code=None)["findings"]
 
 
 def top(broker):

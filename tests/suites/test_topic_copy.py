@@ -1,4 +1,4 @@
-# suite: topic-copy, part tools, needs java, beside others, covers tools
+# suite: topic-copy, part tools, needs java, beside others, covers commands
 """`milena topic copy`, and the restore that copies the records of a topic which has taken the deleted one's name."""
 
 import contextlib
