@@ -15,7 +15,8 @@ class Authority:
         self.directory.mkdir(parents=True, exist_ok=True)
         self.key, self.pem = self.directory / f"{name}.key", self.directory / f"{name}.pem"
         new = ("openssl", "req", "-x509", "-nodes", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-days", "60")
-        run(*new, "-subj", f"/O=Acme/CN={name}", "-keyout", self.key, "-out", self.pem)
+        # Python's clients refuse an authority without a key usage.
+        run(*new, "-addext", "keyUsage=critical,keyCertSign,cRLSign", "-subj", f"/O=Acme/CN={name}", "-keyout", self.key, "-out", self.pem)
 
     def issue(self, name, file=None, hosts="DNS:localhost,IP:127.0.0.1", usage=None):
         """A PEM file with the key and the certificate of `CN=name,O=Acme`, valid for `hosts`."""

@@ -41,7 +41,14 @@ prepare_python() {
         stamped venv-current "$list" "$pins" -- venv venv-current "$list" -c "$pins"
     fi || return 1
     list=$lists/requirements-old.txt
-    stamped venv-old "$list" "$pins" -- venv venv-old "$list" -c <(grep -v ^kafka-python= "$pins")
+    stamped venv-old "$list" "$pins" -- old_venv "$list" "$pins"
+}
+
+# old_venv LIST PINS: kafka-python 2.0.2 gets a copy of six that today's Python can import.
+old_venv() {
+    venv venv-old "$1" -c <(grep -v ^kafka-python= "$2") || return 1
+    local packages=("$cache"/venv-old/lib/python*/site-packages)
+    cp "${packages[0]}/six.py" "${packages[0]}/kafka/vendor/six.py"
 }
 
 prepare_rustfmt() { cargo fmt --version || return 2; }
