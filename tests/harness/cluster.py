@@ -3,17 +3,23 @@
 import collections
 import concurrent.futures
 import json
-import signal
 import subprocess
 import time
 
 from harness import wire
-from harness.broker import KIND, MILENA, Broker, free_port
+from harness.broker import MILENA, Broker
 from harness.renaming import first_name
 from harness.waiting import LIMIT, until
 from harness.wire import Peer
 
 NOT_LEADER_OR_FOLLOWER = 6
+
+
+def start_together(*brokers):
+    """No broker is ready before a majority runs, so they start side by side."""
+    with concurrent.futures.ThreadPoolExecutor(len(brokers) or 1) as pool:
+        for started in [pool.submit(broker.start) for broker in brokers]:
+            started.result()
 
 
 class Cluster:
@@ -46,10 +52,7 @@ class Cluster:
         return ",".join(broker.address for broker in self.brokers.values())
 
     def start(self):
-        """No broker is ready before a majority runs: they start side by side."""
-        with concurrent.futures.ThreadPoolExecutor(len(self.brokers)) as pool:
-            for started in [pool.submit(broker.start) for broker in self.brokers.values()]:
-                started.result()
+        start_together(*self.brokers.values())
         # A client asks any of them, and keeps its answer.
         for i in self.brokers:
             until(lambda i=i: len(self.metadata([], i)["brokers"]) == len(self.brokers), "the brokers do not see each other")
@@ -58,6 +61,12 @@ class Cluster:
         for broker in self.brokers.values():
             if broker.pid and broker.alive():
                 broker.kill()
+
+    def crash(self):
+        """Kills all brokers at once: none sees another one die."""
+        for broker in self.brokers.values():
+            broker.freeze()
+        self.stop()
 
     def __enter__(self):
         try:
@@ -119,6 +128,25 @@ class Cluster:
 
         return until(found, f"no coordinator for {group}", meets=lambda it: it["error_code"] == 0)["node_id"]
 
+    def commit(self, group, topic, offset, **fields):
+        """Until whoever coordinates takes the offset for partition 0; `fields` are those of the partition."""
+        topics = [{"name": topic, "partitions": [{"partition_index": 0, "committed_offset": offset, **fields}]}]
+
+        def code():
+            answer = self.ask("OffsetCommit", 7, to=self.coordinator(group), group_id=group, topics=topics)
+            return answer["topics"][0]["partitions"][0]["error_code"]
+
+        until(code, f"offset {offset} was not committed", meets=lambda it: it == 0, ignoring=OSError)
+
+    def committed(self, group, topic, field="committed_offset"):
+        """What whoever coordinates has for partition 0."""
+
+        def fetch():
+            topics = [{"name": topic, "partition_indexes": [0]}]
+            return self.ask("OffsetFetch", 5, to=self.coordinator(group), group_id=group, topics=topics)
+
+        return until(fetch, meets=lambda it: it["error_code"] == 0, ignoring=OSError)["topics"][0]["partitions"][0][field]
+
     def create(self, topic, partitions=3, replication=3, assignment=None, **configs):
         assignments = [{"partition_index": p, "broker_ids": brokers} for p, brokers in enumerate(assignment or [])]
         new = {
@@ -145,9 +173,7 @@ class Cluster:
         for broker in self.brokers.values():
             if broker not in dead:
                 broker.freeze(False)
-        # Side by side: a majority must run before one is ready.
-        with concurrent.futures.ThreadPoolExecutor(len(self.brokers)) as pool:
-            list(pool.map(Broker.start, dead))
+        start_together(*dead)
         self.wait_all_alive()
 
     def wait_all_alive(self):
@@ -197,9 +223,7 @@ class Isolated(Cluster):
         return [*self.controllers.values(), *self.brokers.values()]
 
     def start(self):
-        with concurrent.futures.ThreadPoolExecutor(len(self.nodes)) as pool:
-            for started in [pool.submit(node.start) for node in self.nodes]:
-                started.result()
+        start_together(*self.nodes)
         until(lambda: len(self.metadata([])["brokers"]) == len(self.brokers), "the brokers do not see each other")
 
     def stop(self):
@@ -209,10 +233,7 @@ class Isolated(Cluster):
                 controller.kill()
 
     def make_whole(self):
-        dead = [controller for controller in self.controllers.values() if not controller.alive()]
-        if dead:
-            with concurrent.futures.ThreadPoolExecutor(len(dead)) as pool:
-                list(pool.map(Broker.start, dead))
+        start_together(*(it for it in self.controllers.values() if not it.alive()))
         super().make_whole()
 
 

@@ -11,8 +11,9 @@ from collections.abc import Iterator
 
 import confluent_kafka
 
-from harness.broker import Broker, free_port
+from harness.broker import Broker
 from harness.cluster import MILENA, Cluster
+from harness.monitoring import all_with_http
 from harness.waiting import until
 from harness.wire import Peer
 
@@ -36,10 +37,7 @@ QUESTIONS = {
 def with_consoles(directory: pathlib.Path, settings: dict[str, str] | None = None) -> Cluster:
     """Three brokers, each with an HTTP port."""
     # A browser takes both cores for moments, which must not fence a broker.
-    cluster = Cluster(directory, {"broker.session.timeout.ms": "5000", **(settings or {})})
-    for broker in cluster.brokers.values():
-        broker.settings["milena.http.listener"] = f"127.0.0.1:{free_port(1)}"
-    return cluster
+    return all_with_http(Cluster(directory, {"broker.session.timeout.ms": "5000", **(settings or {})}))
 
 
 def console_of(broker: Broker) -> str:

@@ -31,25 +31,20 @@ def transformer(cluster, driver):
     return program(cluster, driver, f"{driver}-transform", *words).start()
 
 
-class Numbers(threading.Thread):
-    """Writes 1, 2, 3 ... to each partition of the topics until it is stopped."""
+class Feeder(threading.Thread):
+    """Calls `write` at intervals, from `start` until `finish`. Every record must be acknowledged."""
 
-    def __init__(self, cluster, topics, every_s=0.05):
+    def __init__(self, cluster, every_s, **settings):
         super().__init__(daemon=True)
-        self.topics, self.every_s = topics, every_s
-        settings = {"acks": "all", "enable.idempotence": True, "linger.ms": 5, "socket.timeout.ms": 5_000}
+        settings |= {"acks": "all", "enable.idempotence": True, "linger.ms": 5, "socket.timeout.ms": 5_000}
         self.producer = Producer({"bootstrap.servers": cluster.bootstrap, **settings})
-        self.written = 0
-        self.failed = []
+        self.every_s, self.written, self.failed = every_s, 0, []
         self.stopped = threading.Event()
-        self.start()
 
     def run(self):
         while not self.stopped.wait(self.every_s):
             self.written += 1
-            for topic in self.topics:
-                for partition in range(PARTITIONS):
-                    self.producer.produce(topic, b"%d" % self.written, partition=partition, on_delivery=self.told)
+            self.write()
             self.producer.poll(0)
 
     def told(self, error, _):
@@ -60,6 +55,20 @@ class Numbers(threading.Thread):
         self.stopped.set()
         self.join()
         assert self.producer.flush(60) == 0 and not self.failed, self.failed[:3]
+
+
+class Numbers(Feeder):
+    """Writes 1, 2, 3 ... to each partition of the topics until it is stopped."""
+
+    def __init__(self, cluster, topics, every_s=0.05):
+        super().__init__(cluster, every_s)
+        self.topics = topics
+        self.start()
+
+    def write(self):
+        for topic in self.topics:
+            for partition in range(PARTITIONS):
+                self.producer.produce(topic, b"%d" % self.written, partition=partition, on_delivery=self.told)
 
 
 class Moved:

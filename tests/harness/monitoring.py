@@ -8,8 +8,8 @@ import urllib.request
 from collections import defaultdict
 from typing import Any
 
-from harness.broker import Broker, free_port
-from harness.cluster import MILENA
+from harness.broker import MILENA, Broker, free_port
+from harness.cluster import Cluster
 from harness.commands import run
 
 # Settings with which a pause of a busy test machine fences no broker.
@@ -22,6 +22,12 @@ Samples = dict[str, list[tuple[dict[str, str], float]]]
 def with_http(broker: Broker) -> Broker:
     broker.settings["milena.http.listener"] = f"127.0.0.1:{free_port(1)}"
     return broker
+
+
+def all_with_http(cluster: Cluster) -> Cluster:
+    for broker in cluster.brokers.values():
+        with_http(broker)
+    return cluster
 
 
 def get(broker: Broker, path: str) -> str:
@@ -69,3 +75,13 @@ def tool(broker: Broker, line: str, stdin: str = "") -> str:
 
 def milena_json(broker: Broker, *words: object, code: int | None = 0) -> Any:
     return json.loads(milena(broker, *words, "--format", "json", code=code).stdout)
+
+
+def findings(broker: Broker, check: str | None = None) -> list[dict[str, Any]]:
+    """What the doctor finds, or only one of its checks."""
+    return [it for it in milena_json(broker, "doctor", code=None)["findings"] if check in (None, it["check"])]
+
+
+def problems(broker: Broker) -> dict[str, str]:
+    """The doctor's problems, by the names of their checks."""
+    return {it["check"]: it["problem"] for it in findings(broker)}

@@ -9,6 +9,7 @@ import pytest
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
 
+from harness.apis import with_apis  # noqa: E402
 from harness.broker import SHORT, Broker  # noqa: E402
 from harness.cluster import Cluster  # noqa: E402
 from harness.drivers import BY_NAME  # noqa: E402
@@ -53,11 +54,18 @@ def is_for_the_full_run(item):
 
 
 @pytest.fixture(scope="module")
-def broker(tmp_path_factory):
-    """One broker per file of tests."""
-    with Broker(tmp_path_factory.mktemp("broker"), SETTINGS) as running:
+def broker(request, tmp_path_factory):
+    """One broker per file of tests, with the file's `BROKER_SETTINGS` if it has any."""
+    with Broker(tmp_path_factory.mktemp("broker"), getattr(request.module, "BROKER_SETTINGS", SETTINGS)) as running:
         yield running
         assert running.alive(), f"the broker died, see {running.log}"
+
+
+@pytest.fixture(scope="module")
+def node(request, tmp_path_factory):
+    """One broker per file of tests that also has the ports for HTTP."""
+    with with_apis(Broker(tmp_path_factory.mktemp("node"), getattr(request.module, "BROKER_SETTINGS", {}))) as running:
+        yield running
 
 
 @pytest.fixture(scope="module")

@@ -13,22 +13,15 @@ from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaError, KafkaExcepti
 from confluent_kafka.admin import AdminClient, NewTopic
 
 from harness import wire
-from harness.broker import Broker
 from harness.waiting import until
 from harness.wire import Peer, batch, create_topic, fetch
 
-SETTINGS = {
+BROKER_SETTINGS = {
     "group.initial.rebalance.delay.ms": "200",
     "log.retention.check.interval.ms": "500",
     "log.segment.delete.delay.ms": "100",
     "log.initial.task.delay.ms": "500",
 }
-
-
-@pytest.fixture(scope="module")
-def broker(tmp_path_factory):
-    with Broker(tmp_path_factory.mktemp("broker"), SETTINGS) as running:
-        yield running
 
 
 @pytest.fixture

@@ -17,7 +17,7 @@ from harness.producing import send
 from harness.tools import Tools
 from harness.waiting import until
 
-SETTINGS = {
+BROKER_SETTINGS = {
     "log.cleaner.backoff.ms": "100",
     "log.retention.check.interval.ms": "300",
     "log.segment.delete.delay.ms": "100",
@@ -27,13 +27,6 @@ SETTINGS = {
 # Segments are closed by time: their least size is a megabyte.
 COMPACTED = {"cleanup.policy": "compact", "segment.ms": "300", "min.cleanable.dirty.ratio": "0.01", "delete.retention.ms": "500"}
 LATEST = Tools()
-
-
-@pytest.fixture(scope="module")
-def broker(tmp_path_factory):
-    with Broker(tmp_path_factory.mktemp("compaction"), SETTINGS) as running:
-        yield running
-        assert running.alive(), f"the broker died, see {running.log}"
 
 
 @pytest.fixture
@@ -277,7 +270,7 @@ def test_a_lag_limit_cleans_a_topic_to_which_nothing_is_written(broker, make, to
 
 @pytest.mark.skipif(KIND == "apache", reason="Kafka has no metrics page")
 def test_a_partition_that_cannot_be_cleaned_is_set_aside_and_counted(tmp_path, topic):
-    settings = {**SETTINGS, "log.cleaner.backoff.ms": "500"}
+    settings = {**BROKER_SETTINGS, "log.cleaner.backoff.ms": "500"}
     with Broker(tmp_path / "damaged", settings) as broker:
         for name in (topic, f"{topic}-good"):
             words = [word for pair in {**COMPACTED, "segment.ms": "3600000"}.items() for word in ("--config", "=".join(pair))]

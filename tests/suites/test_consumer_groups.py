@@ -12,7 +12,7 @@ from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
 from harness.broker import KIND, REPO
 from harness.cluster import MILENA, Cluster, Load
 from harness.drivers import NEUTRAL, lately
-from harness.monitoring import milena_json, scrape, values, with_http
+from harness.monitoring import all_with_http, milena_json, scrape, values
 from harness.subscribers import Subscribers
 from harness.tools import Tools
 from harness.waiting import LIMIT, until
@@ -28,10 +28,7 @@ pytestmark = [
 
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory):
-    cluster = Cluster(tmp_path_factory.mktemp("cluster"))
-    for broker in cluster.brokers.values():
-        with_http(broker)
-    with cluster:
+    with all_with_http(Cluster(tmp_path_factory.mktemp("cluster"))) as cluster:
         yield cluster
 
 

@@ -12,7 +12,7 @@ import types
 import pytest
 
 from conftest import SETTINGS
-from harness.broker import KIND, Broker
+from harness.broker import KIND
 from harness.tools import Tools
 from harness.waiting import until
 from harness.wire import Peer, batch, create_topic, produce_fields
@@ -34,12 +34,7 @@ COMMIT, ABORT = True, False
 numbers = itertools.count(1)
 
 
-@pytest.fixture(scope="module")
-def broker(tmp_path_factory):
-    settings = {**SETTINGS, "transaction.abort.timed.out.transaction.cleanup.interval.ms": "100"}
-    with Broker(tmp_path_factory.mktemp("broker"), settings) as running:
-        yield running
-        assert running.alive(), f"the broker died, see {running.log}"
+BROKER_SETTINGS = SETTINGS | {"transaction.abort.timed.out.transaction.cleanup.interval.ms": "100"}
 
 
 def plain(value):

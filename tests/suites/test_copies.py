@@ -13,7 +13,7 @@ import crc32c
 import pytest
 from harness import mirrors, tiers, wire
 from harness.broker import KIND, Broker
-from harness.cluster import Cluster
+from harness.cluster import Cluster, start_together
 from harness.damage import assert_all_is_read, fill
 from harness.monitoring import PATIENT, milena, milena_json
 from harness.recovery import recover
@@ -33,11 +33,6 @@ def cluster(tmp_path):
         yield cluster
 
 
-def start(*brokers):
-    with concurrent.futures.ThreadPoolExecutor() as pool:
-        list(pool.map(Broker.start, brokers))
-
-
 def snapshot(broker, to=None):
     to = to or broker.directory / "snapshot"
     broker.freeze()
@@ -55,29 +50,12 @@ def restore(*brokers):
 
 def commit(cluster, group, *numbers):
     """The numbers go into the metadata: a restore lowers offsets that are beyond the end of the log."""
-
-    def is_taken(number):
-        topics = [
-            {
-                "name": "t",
-                "partitions": [{"partition_index": 0, "committed_offset": 0, "committed_metadata": str(number)}],
-            }
-        ]
-        fields = {"group_id": group, "generation_id_or_member_epoch": -1, "topics": topics}
-        answer = cluster.ask("OffsetCommit", 5, to=cluster.coordinator(group), **fields)
-        return answer["topics"][0]["partitions"][0]["error_code"] == 0
-
     for number in numbers:
-        until(lambda number=number: is_taken(number), ignoring=OSError)
+        cluster.commit(group, "t", 0, committed_metadata=str(number))
 
 
 def committed(cluster, group):
-    def ask():
-        topics = [{"name": "t", "partition_indexes": [0]}]
-        return cluster.ask("OffsetFetch", 5, to=cluster.coordinator(group), group_id=group, topics=topics)
-
-    answer = until(ask, meets=lambda it: it["error_code"] == 0, ignoring=OSError)
-    return int(answer["topics"][0]["partitions"][0]["metadata"] or -1)
+    return int(cluster.committed(group, "t", "metadata") or -1)
 
 
 def await_one_state(cluster):
@@ -120,7 +98,7 @@ def test_newest_snapshot_that_starts_last_is_rolled_back_and_kept(cluster, terms
     first, second, third = cluster.brokers.values()
     wanted = fill(cluster.bootstrap, "t", 3)
     restore_from_different_moments(cluster, elections=terms == "higher")
-    start(first, second)
+    start_together(first, second)
     commit(cluster, "billing", 77)
     third.start()
     until(lambda: rolled_back(cluster), meets=lambda it: it == [(3, "cluster"), (3, "coordination")])
@@ -147,7 +125,7 @@ def test_log_with_a_later_leader_epoch_than_the_restored_metadata_goes_on_above_
     used = cluster.partitions("alone")[0]["leader_epoch"]
     cluster.stop()
     restore(first, second)
-    start(first, second)
+    start_together(first, second)
     third.start()
     mirrors.write(third, "alone", "new")
     assert cluster.partitions("alone")[0]["leader_epoch"] > used
@@ -159,7 +137,7 @@ def test_log_with_a_later_leader_epoch_than_the_restored_metadata_goes_on_above_
 def test_newest_snapshot_that_starts_first_loses_nothing(cluster):
     first, second, third = cluster.brokers.values()
     restore_from_different_moments(cluster)
-    start(third, first)
+    start_together(third, first)
     second.start()
     await_one_state(cluster)
     assert (committed(cluster, "busy"), rolled_back(cluster)) == (29, [])
@@ -170,10 +148,10 @@ def test_newest_snapshot_that_starts_first_loses_nothing(cluster):
 def test_two_histories_that_start_together_keep_the_majoritys(cluster):
     first, second, third = cluster.brokers.values()
     restore_from_different_moments(cluster, elections=True)
-    start(first, second)
+    start_together(first, second)
     commit(cluster, "billing", 77)
     cluster.stop()
-    start(third, first, second)
+    start_together(third, first, second)
     await_one_state(cluster)
     assert committed(cluster, "billing") == 77
 
@@ -189,7 +167,7 @@ def test_one_voter_is_restored_and_another_is_behind(cluster, complete):
     first.kill()
     restore(first)
     third.freeze(complete == "pauses")
-    start(first, second)
+    start_together(first, second)
     if complete == "pauses":
         commit(cluster, "billing", 77)
         third.freeze(False)
@@ -217,7 +195,7 @@ def test_first_batch_of_a_new_producer_is_stored_after_a_rollback(cluster):
     cluster.produce("alone", wire.batch([(None, b"before")], producer=(*new_producers(third), 0, 0)))
     cluster.stop()
     restore(first, second)
-    start(first, second)
+    start_together(first, second)
     (producer,) = new_producers(first)
     third.start()
     await_one_state(cluster)
@@ -259,7 +237,7 @@ def test_transaction_of_a_known_id_is_stored_after_a_rollback(cluster, first_tra
     until(lambda: mirrors.read(third, "alone"))
     cluster.stop()
     restore(first, second)
-    start(first, second)
+    start_together(first, second)
     starting = concurrent.futures.ThreadPoolExecutor().submit(mirrors.transactional, first, "shop")
     # The marker of an open transaction may need all replicas.
     concurrent.futures.wait([starting], timeout=5)
@@ -283,7 +261,7 @@ def test_log_that_has_deleted_what_a_rollback_forgets_costs_no_tiered_record(tmp
         snapshot(third)
         cluster.stop()
         restore(first, second, third)
-        start(first, second)
+        start_together(first, second)
         third.start()
         cluster.wait_whole("t")
         assert tiers.listed(cluster.brokers[cluster.leader("t")], "t", -2)[0] == 0
@@ -303,7 +281,7 @@ def test_member_that_knows_another_leader_of_the_same_term_joins(cluster):
     (witness,) = [it for it in followers if it is not successor]
     cluster.stop()
     restore(leader, successor)
-    start(leader, successor)
+    start_together(leader, successor)
     witness.start()
     await_one_state(cluster)
 
@@ -321,7 +299,7 @@ def initialize(cluster, producer=(-1, -1), code=0):
 def test_producer_id_is_replaced_only_for_a_new_producer_after_a_start_of_the_coordinator(cluster):
     def restart():
         cluster.stop()
-        start(*cluster.brokers.values())
+        start_together(*cluster.brokers.values())
 
     first = initialize(cluster)
     cluster.brokers[cluster.coordinator("shop", 1)].kill()
@@ -411,7 +389,7 @@ def test_schema_ids_skip_once_after_a_rollback(cluster, node):
         third.launch()
         until(lambda: not list(third.data.glob("raft/*.rollback")))
         third.kill()
-    start(first, second)
+    start_together(first, second)
     meanwhile = new_schema(first, "meanwhile")
     assert meanwhile > 100_000
     assert new_schema(first, "also") == meanwhile + 1
@@ -432,7 +410,7 @@ def test_schema_ids_skip_once_after_a_rollback(cluster, node):
 def test_schema_ids_stay_consecutive_through_restarts_and_a_failure(cluster, failed):
     assert new_schema(cluster.brokers[1], "one") == 1
     cluster.stop()
-    start(*cluster.brokers.values())
+    start_together(*cluster.brokers.values())
     controller = cluster.brokers[cluster.controller()]
     first, second, third = sorted(
         cluster.brokers.values(), key=lambda it: (it is controller) == (failed == "controller")
@@ -458,7 +436,7 @@ def test_records_of_a_leader_epoch_that_was_given_out_twice_are_set_aside(cluste
     first, second, third = cluster.brokers.values()
 
     def go_on(topic, value, count):
-        start(first, second)
+        start_together(first, second)
         for _ in range(count):
             mirrors.write(first, topic, value)
         third.start()
@@ -499,7 +477,7 @@ def test_raft_logs_that_are_deleted_under_all_running_nodes_are_written_again(cl
         commit(cluster, "billing", offset)
         for broker in cluster.brokers.values():
             end(broker)
-        start(*cluster.brokers.values())
+        start_together(*cluster.brokers.values())
         assert committed(cluster, "billing") == offset
 
 
@@ -558,17 +536,17 @@ def test_copy_of_a_cluster_works_and_calls_no_address_of_the_original(tmp_path, 
             if state == "without its file":
                 (newcomer.data / "former-addresses").unlink()
             if state == "empty":
-                start(*voters)
+                start_together(*voters)
                 newcomer.start()
             elif state == "both files lost":
                 for file in newcomer.data.glob("former-addresses*"):
                     file.unlink()
                 starting = concurrent.futures.ThreadPoolExecutor().submit(newcomer.start)
                 concurrent.futures.wait([starting], timeout=2)
-                start(*voters)
+                start_together(*voters)
                 starting.result()
             else:
-                start(newcomer, *voters)
+                start_together(newcomer, *voters)
             assert_all_is_read(copy.bootstrap, "t", wanted)
             copy.create(state[:4], assignment=[[5, 1, 2]])
             copy.stop()

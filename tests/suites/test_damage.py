@@ -7,13 +7,12 @@ import itertools
 import pathlib
 import re
 import shutil
-from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from confluent_kafka import Consumer, Producer, TopicPartition
 from harness import mirrors
 from harness.broker import KIND
-from harness.cluster import Cluster
+from harness.cluster import Cluster, start_together
 from harness.damage import DAMAGES, LEVELS, SMALL_SEGMENTS, assert_all_is_read, fill, flip, kinds, read
 from harness.drivers import await_line
 from harness.monitoring import PATIENT, milena, milena_json, scrape, values, with_http
@@ -297,10 +296,7 @@ def test_damaged_epoch_at_the_end_of_a_log_heals_after_all_have_crashed(tmp_path
         cluster.create("t", assignment=[replicas for replicas, _, _ in cases])
         wanted = fill(cluster.bootstrap, "t", len(cases))
         assert_all_is_read(cluster.bootstrap, "t", wanted)
-        for broker in cluster.brokers.values():
-            broker.freeze()
-        for broker in cluster.brokers.values():
-            broker.kill()
+        cluster.crash()
         for partition, (_, nth, epoch) in enumerate(cases):
             segment = min(cluster.brokers[SICK].data.glob(f"t-{partition}/*.log"))
             content = bytearray(segment.read_bytes())
@@ -339,10 +335,7 @@ def test_leader_that_lacks_its_newest_batches_after_all_have_crashed_truncates_n
         cluster.create("t", assignment=[[1, 2, 3]], unclean_leader_election_enable=how == "flipped", **SMALL_SEGMENTS)
         wanted, sick = fill(cluster.bootstrap, "t", 1), cluster.brokers[SICK]
         assert_all_is_read(cluster.bootstrap, "t", wanted)
-        for broker in cluster.brokers.values():
-            broker.freeze()
-        for broker in cluster.brokers.values():
-            broker.kill()
+        cluster.crash()
         sound, last = batches(sick, 0), max(sick.data.glob("t-0/*.log"))
         if how == "lost":
             lose_with_summary(sick, -1)
@@ -382,8 +375,7 @@ def test_one_eligible_replica_leads_after_a_crash_only_with_all_its_batches(tmp_
         def leaders():
             return [cluster.partitions(it)[0]["leader_id"] for it in topics]
 
-        with ThreadPoolExecutor() as pool:
-            list(pool.map(lambda it: it.start(), (sick, early)))
+        start_together(sick, early)
         until(lambda: leaders() == [SICK, -1, -1, SICK], leaders)
         sick.kill()
         sick.start()

@@ -6,15 +6,15 @@ Kafka Streams and Kafka Connect, Apache's verifiable and performance tools. Each
 
 import collections
 import json
-import threading
 import time
 
 import pytest
-from confluent_kafka import Consumer, Producer, TopicPartition
+from confluent_kafka import Consumer, TopicPartition
 
 from harness.cluster import Load, judged
 from harness.committed import Tail, read
 from harness.drivers import BY_NAME
+from harness.histories import Feeder
 from harness.programs import ECOSYSTEM, KAFKA, Program, java
 from harness.tools import Tools
 from harness.waiting import until
@@ -23,36 +23,22 @@ TOOLS = Tools()
 pytestmark = pytest.mark.usefixtures("whole_again")
 
 
-class Lines(threading.Thread):
+class Lines(Feeder):
     """Writes lines of two words until it is stopped: fifty words, evenly."""
 
     def __init__(self, cluster, topic, partitions):
-        super().__init__(daemon=True)
+        super().__init__(cluster, 0.01)
         self.topic, self.partitions = topic, partitions
-        settings = {"acks": "all", "enable.idempotence": True, "linger.ms": 5, "socket.timeout.ms": 5_000}
-        self.producer = Producer({"bootstrap.servers": cluster.bootstrap, **settings})
-        self.number = 0
-        self.failed = []
-        self.stopped = threading.Event()
         self.start()
 
-    def run(self):
-        while not self.stopped.wait(0.01):
-            self.number += 1
-            words = [f"w{self.number % 50}", f"w{self.number * 7 % 50}"]
-            self.producer.produce(self.topic, " ".join(words), partition=self.number % self.partitions, on_delivery=self.told)
-            self.producer.poll(0)
-
-    def told(self, error, _):
-        if error:
-            self.failed.append(error.str())
+    def write(self):
+        words = [f"w{self.written % 50}", f"w{self.written * 7 % 50}"]
+        self.producer.produce(self.topic, " ".join(words), partition=self.written % self.partitions, on_delivery=self.told)
 
     def finish(self, cluster):
         """How often each word is in the topic."""
-        self.stopped.set()
-        self.join()
-        assert self.producer.flush(60) == 0 and not self.failed, self.failed[:3]
-        lines = read(cluster.bootstrap, self.topic, self.partitions, lambda lines: len(lines) >= self.number)
+        super().finish()
+        lines = read(cluster.bootstrap, self.topic, self.partitions, lambda lines: len(lines) >= self.written)
         return collections.Counter(word for line in lines for word in line.value.split(" "))
 
 
@@ -113,27 +99,22 @@ def test_streams_counts_words_while_it_and_brokers_are_killed(cluster):
             app.kill()
 
 
-class Orders(threading.Thread):
+class Orders(Feeder):
     """Feeds the application of tests/ecosystem/Orders.java: two topics of orders, and the payment of each."""
 
     CUSTOMERS, ITEMS, EVERY_MS = 10, 7, 100
 
     def __init__(self, cluster, prefix):
-        super().__init__(daemon=True)
+        # The join by foreign key expects records where Java would put them.
+        super().__init__(cluster, 0.01, partitioner="murmur2")
         for name in ("orders-a", "orders-b", "payments"):
             cluster.create(f"{prefix}-{name}", 2, min_insync_replicas=2)
         for name in ("customers", "prices"):
             cluster.create(f"{prefix}-{name}", 2, min_insync_replicas=2, cleanup_policy="compact")
-        settings = {"acks": "all", "enable.idempotence": True, "linger.ms": 5, "socket.timeout.ms": 5_000}
-        # The join by foreign key expects records where Java would put them.
-        settings["partitioner"] = "murmur2"
-        self.producer = Producer({"bootstrap.servers": cluster.bootstrap, **settings})
         self.prefix = prefix
         # Windows of ten seconds begin at full ones; nothing is in the future.
         self.epoch = int(time.time()) // 10 * 10_000 - 3 * 3_600_000
         self.placed = []
-        self.failed = []
-        self.stopped = threading.Event()
         for customer in range(self.CUSTOMERS):
             self.put("customers", f"c{customer}", f"region-{customer % 3}", self.epoch)
         for item in range(self.ITEMS):
@@ -145,26 +126,16 @@ class Orders(threading.Thread):
         self.producer.produce(f"{self.prefix}-{topic}", value, key, timestamp=timestamp, on_delivery=self.told)
         self.producer.poll(0)
 
-    def told(self, error, _):
-        if error:
-            self.failed.append(error.str())
-
     def order(self, number, timestamp):
         customer, item = number % self.CUSTOMERS, number % self.ITEMS
         self.put(f"orders-{'ab'[number % 2]}", str(number), f"c{customer},i{item}", timestamp)
         return customer, item
 
-    def run(self):
-        while not self.stopped.wait(0.01):
-            number = len(self.placed)
-            timestamp = self.epoch + number * self.EVERY_MS
-            self.put("payments", str(number), f"payment-{number}", timestamp + 50)
-            self.placed.append((timestamp, *self.order(number, timestamp)))
-
-    def finish(self):
-        self.stopped.set()
-        self.join()
-        assert self.producer.flush(60) == 0 and not self.failed, self.failed[:3]
+    def write(self):
+        number = len(self.placed)
+        timestamp = self.epoch + number * self.EVERY_MS
+        self.put("payments", str(number), f"payment-{number}", timestamp + 50)
+        self.placed.append((timestamp, *self.order(number, timestamp)))
 
     def joined(self):
         """What the joins must come to: key and value, each once."""

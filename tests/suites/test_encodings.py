@@ -59,12 +59,6 @@ class Topic:
         return request(f"{console_of(self.node)}topic/produce", form)
 
 
-@pytest.fixture(scope="module")
-def node(tmp_path_factory):
-    with with_apis(Broker(tmp_path_factory.mktemp("encodings"))) as broker:
-        yield broker
-
-
 @pytest.fixture
 def t(node, topic):
     return Topic(node, topic)

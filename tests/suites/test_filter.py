@@ -20,8 +20,8 @@ from confluent_kafka.schema_registry.json_schema import JSONSerializer
 from confluent_kafka.schema_registry.protobuf import ProtobufSerializer
 from confluent_kafka.serialization import IntegerSerializer, MessageField, SerializationContext
 from grpc_tools import protoc
-from harness.apis import Api, check_recipe, framed, record, with_apis
-from harness.broker import KIND, MILENA, REPO, Broker
+from harness.apis import Api, check_recipe, framed, record
+from harness.broker import KIND, MILENA, REPO
 from harness.console import console_of, request
 from harness.mirrors import create, offset, write
 from harness.monitoring import milena, milena_json
@@ -57,12 +57,6 @@ FOUND = {
     "@.headers.hop == 'web' && @.offset < 1 && @.timestamp > '2020-01-01'": [0],
     "@.value.city == 'Bonn'": [],
 }
-
-
-@pytest.fixture(scope="module")
-def node(tmp_path_factory):
-    with with_apis(Broker(tmp_path_factory.mktemp("node"))) as node:
-        yield node
 
 
 def serializer(node, kind, folder):

@@ -6,7 +6,6 @@ import pathlib
 import re
 import shutil
 import time
-from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from confluent_kafka import Consumer, Producer, TopicPartition
@@ -14,10 +13,10 @@ from confluent_kafka.admin import AdminClient, ConfigResource
 from harness import mirrors, tiers
 from harness.broker import KIND, MILENA
 from harness.clocks import FAKETIME, shifted_by
-from harness.cluster import Cluster
+from harness.cluster import Cluster, start_together
 from harness.commands import run
 from harness.damage import LEVELS, SMALL_SEGMENTS, assert_all_is_read, read
-from harness.monitoring import PATIENT, milena, milena_json
+from harness.monitoring import PATIENT, findings, milena, milena_json
 from harness.producing import send
 from harness.recovery import recover
 from harness.waiting import until
@@ -32,10 +31,6 @@ def write(broker, offsets):
 
 def assert_has(cluster, offsets):
     assert_all_is_read(cluster.bootstrap, "t", {LEVELS[0]: {0: [(it, b"%d" % it) for it in offsets]}})
-
-
-def findings(broker, check):
-    return [it for it in milena_json(broker, "doctor", code=None)["findings"] if it["check"] == check]
 
 
 @pytest.mark.full(unless="emptied-1")
@@ -81,11 +76,6 @@ def test_no_leader_commits_alone_after_a_tool_has_replaced_the_settings_of_its_t
         producer = Producer({"bootstrap.servers": first.address, "retries": 0})
         (error,) = send(producer, "t", [{"value": "alone"}], partition=0)
         assert "NOT_ENOUGH_REPLICAS" in str(error)
-
-
-def start_together(*brokers):
-    with ThreadPoolExecutor() as pool:
-        list(pool.map(lambda it: it.start(), brokers))
 
 
 @pytest.mark.full(unless="kill")

@@ -18,7 +18,6 @@ import lz4.frame
 import pytest
 import zstandard
 
-from harness import wire
 from harness.broker import KIND
 from harness.waiting import until
 from harness.wire import Peer, Refused, batch, create_topic, fetch, produce, produce_fields

@@ -40,35 +40,20 @@ def fill(cluster, **settings):
 
 def lose_power(cluster, size):
     """The logs keep `size` bytes. Without its mark, a broker takes its machine for restarted."""
+    cluster.crash()
     for broker in cluster.brokers.values():
-        broker.freeze()
-    for broker in cluster.brokers.values():
-        broker.kill()
         os.truncate(broker.data / SEGMENT, size)
         (broker.data / "running").unlink()
     cluster.start()
 
 
 def committed(cluster, group):
-    def fetch():
-        asked = [{"name": "t", "partition_indexes": [0]}]
-        return cluster.ask("OffsetFetch", 5, to=cluster.coordinator(group), group_id=group, topics=asked)
-
-    return until(fetch, meets=lambda it: it["error_code"] == 0, ignoring=OSError)["topics"][0]["partitions"][0][
-        "committed_offset"
-    ]
+    return cluster.committed(group, "t")
 
 
 def commit(cluster, group, offset, leader_epoch=-1):
     """As a tool, or a consumer without a group that has connected again. Returns the offset that the group has then."""
-    partition = {"partition_index": 0, "committed_offset": offset, "committed_leader_epoch": leader_epoch}
-
-    def code():
-        topics = [{"name": "t", "partitions": [partition]}]
-        answer = cluster.ask("OffsetCommit", 7, to=cluster.coordinator(group), group_id=group, topics=topics)
-        return answer["topics"][0]["partitions"][0]["error_code"]
-
-    until(code, meets=lambda it: it == 0, ignoring=OSError)
+    cluster.commit(group, "t", offset, committed_leader_epoch=leader_epoch)
     return committed(cluster, group)
 
 

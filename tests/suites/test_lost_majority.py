@@ -1,7 +1,6 @@
 # suite: lost-majority, part repair, beside others, covers quorum
 """Most of a cluster is lost, loses power, or has not started yet."""
 
-import concurrent.futures
 import contextlib
 import json
 import os
@@ -11,8 +10,8 @@ import urllib.request
 
 import pytest
 from harness import wire
-from harness.broker import KIND, Broker, free_port
-from harness.cluster import Cluster, Isolated, read_all
+from harness.broker import KIND, free_port
+from harness.cluster import Cluster, Isolated, read_all, start_together
 from harness.damage import assert_all_is_read, fill, shorten
 from harness.monitoring import PATIENT, milena, milena_json
 from harness.recovery import recover, single_node_with_records
@@ -24,17 +23,6 @@ SETTINGS = PATIENT | {"min.insync.replicas": "2"}
 REGISTRY = "milena.registry.listener"
 AT_ONCE = {"milena.founding.wait.ms": "0"}
 CLUSTER_ID = "5L6g3nShT-eMCtK--X86sw"
-
-
-def start(*brokers):
-    with concurrent.futures.ThreadPoolExecutor() as pool:
-        list(pool.map(Broker.start, brokers))
-
-
-def kill_together(cluster):
-    for broker in cluster.brokers.values():
-        broker.freeze()
-    cluster.stop()
 
 
 def assert_is_refused(broker):
@@ -89,7 +77,7 @@ def test_recipe_leads_from_the_last_voter_back_to_three(tmp_path):
         assert_is_refused(returning)
         recover(returning, "--rejoin")
         shutil.rmtree(emptied.data)
-        start(emptied, returning)
+        start_together(emptied, returning)
         for node in (2, 3):
             milena(last, "cluster", "add-voter", node)
         plan = last.data / "before-recovery.1/replicas.json"
@@ -140,10 +128,10 @@ def test_survivor_refuses_a_twin_and_keeps_its_data(tmp_path, monkeypatch):
         *others, survivor = cluster.brokers.values()
         cluster.create("t")
         wanted = fill(cluster.bootstrap, "t", 3)
-        kill_together(cluster)
+        cluster.crash()
         for broker in others:
             shutil.rmtree(broker.data)
-        start(*others)
+        start_together(*others)
         cluster.create("twin", assignment=[[1, 2]] * 3)
         of_twin = fill(others[0].address, "twin", 3)
         assert_is_refused(survivor)
@@ -158,7 +146,7 @@ def test_survivor_refuses_a_twin_and_keeps_its_data(tmp_path, monkeypatch):
         for broker in others:
             broker.kill()
             shutil.rmtree(broker.data)
-        start(*others)
+        start_together(*others)
         for node in (1, 2):
             milena(survivor, "cluster", "add-voter", node)
         milena(survivor, "cluster", "health", "--wait")
@@ -194,7 +182,7 @@ def test_single_node_keeps_its_records_beside_a_twin(tmp_path, monkeypatch):
     with contextlib.ExitStack() as stack:
         stack.callback(cluster.stop)
         wanted = single_node_with_records(cluster)
-        start(*new)
+        start_together(*new)
         assert "1 of 3 voters silent" in milena(new[0], "cluster", "health", code=1).stdout
         first.start()
         await_other_history(first)
@@ -225,7 +213,7 @@ def test_cluster_is_recovered_from_a_broker_after_the_loss_of_all_controllers(tm
             recover(node, "--rejoin")
         for node in [*controllers, *brokers]:
             node.settings[name] = address
-        start(*controllers, *brokers, first)
+        start_together(*controllers, *brokers, first)
         for node in cluster.controllers:
             milena(first, "cluster", "add-voter", node)
         milena(first, "cluster", "remove-voter", 1)
@@ -243,13 +231,13 @@ def test_loss_of_power_everywhere(tmp_path, flushes):
         for nth in range(20):
             cluster.produce("t", wire.batch([(None, b"%d" % nth)]))
         written = read_all(cluster.bootstrap, "t")
-        kill_together(cluster)
+        cluster.crash()
         for broker in cluster.brokers.values():
             # Without this file, a broker cannot tell that its machine went on running.
             (broker.data / "running").unlink()
             if not flushes and broker is not third:
                 shorten(min(broker.data.glob("t-0/*.log")))
-        start(second, third if flushes else first)
+        start_together(second, third if flushes else first)
         if not flushes:
             third.start()
         cluster.produce("t", wire.batch([(None, b"20")]))
@@ -262,7 +250,7 @@ def test_safe_default_holds_for_an_early_topic_and_through_a_rewrite(tmp_path):
     cluster = Cluster(tmp_path, PATIENT | AT_ONCE)
     first, second, late = cluster.brokers.values()
     try:
-        start(first, second)
+        start_together(first, second)
         milena(first, "topic", "create", "earliest")
         milena(first, "topic", "create", "early")
         late.start()

@@ -11,7 +11,7 @@ from confluent_kafka import Consumer, TopicPartition
 from harness import wire
 from harness.broker import KIND
 from harness.damage import assert_all_is_read, fill
-from harness.monitoring import PATIENT, answers, milena, milena_json
+from harness.monitoring import PATIENT, answers, milena, problems
 from harness.names import NamedCluster
 from harness.network import NamespacedCluster, can_lose_packets, host
 from harness.waiting import until
@@ -27,10 +27,6 @@ RECORDS = "-p tcp -m length --length 53 -m u32 --u32 49&0xff=0x42"
 needs_iptables = pytest.mark.skipif(not can_lose_packets(), reason="iptables cannot drop packets here")
 
 
-def findings(broker):
-    return {it["check"]: it["problem"] for it in milena_json(broker, "doctor", code=None)["findings"]}
-
-
 @pytest.mark.parametrize("delay", [2, pytest.param(10, marks=pytest.mark.full)])
 def test_cluster_forms_and_finds_a_moved_controller_with_slow_names(tmp_path, delay):
     with NamedCluster(tmp_path, SETTINGS, delay) as cluster:
@@ -42,7 +38,7 @@ def test_cluster_forms_and_finds_a_moved_controller_with_slow_names(tmp_path, de
         cluster.brokers[node].start()
         cluster.wait_whole("t")
         assert_all_is_read(cluster.bootstrap, "t", wanted)
-        assert "the look-up of node" in findings(cluster.brokers[node])["slow-names"]
+        assert "the look-up of node" in problems(cluster.brokers[node])["slow-names"]
 
 
 @pytest.mark.full
@@ -63,11 +59,11 @@ def test_controller_whose_long_packets_are_lost_gives_way(tmp_path, is_incoming)
         cluster.create("t")
         node = cluster.controller()
         sound = cluster.brokers[node % 3 + 1]
-        assert not {"long-packets", "bandwidth", "slow-names", "stalled"} & findings(sound).keys()
+        assert not {"long-packets", "bandwidth", "slow-names", "stalled"} & problems(sound).keys()
         cluster.drop(node, LONG, is_incoming)
         until(lambda: "1 broker fenced" in milena(sound, "cluster", "health", code=None).stdout)
         # Either end of the link may report it.
-        link, said, _ = findings(sound)["long-packets"].partition("loses long packets")
+        link, said, _ = problems(sound)["long-packets"].partition("loses long packets")
         assert said and f"node {node} " in link
         milena(sound, "topic", "create", "wide", "--partitions", 60, "--replication-factor", 2)
         wanted = fill(sound.address, "t", 3)
@@ -105,7 +101,7 @@ def test_tools_report_a_partition_that_commits_nothing_with_all_replicas_in_sync
         until(lambda: stalled in milena(leader, "cluster", "health", code=None).stdout)
         assert cluster.is_whole("t")
         assert "acks=all gets no answer" in milena(leader, "explain", "partition", "t", 0).stdout
-        assert stalled in findings(leader)["stalled"]
+        assert stalled in problems(leader)["stalled"]
         assert not answers(leader, "/safe-to-stop")
         cluster.stop_dropping()
         milena(leader, "cluster", "health", "--wait")
@@ -116,7 +112,7 @@ def test_tools_report_a_partition_that_commits_nothing_with_all_replicas_in_sync
 def test_doctor_names_a_narrow_link(tmp_path):
     with NamespacedCluster(tmp_path, SETTINGS) as cluster:
         cluster.narrow(3, megabits=1, queue_ms=300)
-        assert "node 3" in findings(cluster.brokers[1])["bandwidth"]
+        assert "node 3" in problems(cluster.brokers[1])["bandwidth"]
 
 
 def commit(cluster, group, times=1, partitions=PARTITIONS):

@@ -7,7 +7,7 @@ import json
 import struct
 
 import pytest
-from harness.broker import KIND, Broker
+from harness.broker import KIND
 from harness.pairs import Connection, create, fetch, found, request
 from harness.tools import Tools
 from harness.waiting import until
@@ -15,7 +15,7 @@ from kafka.record import MemoryRecords
 
 OFFSETS = "__consumer_offsets"
 HOST = "/127.0.0.1"
-SETTINGS = {"offsets.topic.num.partitions": "1", "group.initial.rebalance.delay.ms": "0"}
+BROKER_SETTINGS = {"offsets.topic.num.partitions": "1", "group.initial.rebalance.delay.ms": "0"}
 
 
 class Fields(io.BytesIO):
@@ -142,12 +142,6 @@ def heartbeat(group, epoch):
     joining = {"rebalance_timeout_ms": 60_000, "subscribed_topic_names": ["marks"], "topic_partitions": []}
     fields = joining if epoch == 0 else {}
     return request("ConsumerGroupHeartbeat", 1, group_id=group, member_id="a", member_epoch=epoch, **fields)
-
-
-@pytest.fixture(scope="module")
-def broker(tmp_path_factory):
-    with Broker(tmp_path_factory.mktemp("broker"), SETTINGS) as running:
-        yield running
 
 
 @pytest.fixture(scope="module")

@@ -7,22 +7,16 @@ import time
 import pytest
 from confluent_kafka import Consumer, Producer, TopicPartition
 
-from harness.broker import KIND, Broker
+from harness.broker import KIND
 from harness.waiting import until
 from harness.wire import Peer, Refused, batch, create_topic, produce_fields
 
 # Clients may use the allowance of one second at once, in place of ten.
-SETTINGS = {"quota.window.num": "2", "controller.quota.window.num": "1"}
+BROKER_SETTINGS = {"quota.window.num": "2", "controller.quota.window.num": "1"}
 RATE = 100_000
 RECORD = b"x" * 10_000
 # Three seconds' worth of the rate.
 COUNT = 30
-
-
-@pytest.fixture(scope="module")
-def broker(tmp_path_factory):
-    with Broker(tmp_path_factory.mktemp("broker"), SETTINGS) as running:
-        yield running
 
 
 @pytest.fixture

@@ -24,10 +24,7 @@ LINES = "application/x-ndjson"
 ORDER = record("id", {"name": "note", "type": ["null", "string"], "default": None})
 
 
-@pytest.fixture(scope="module")
-def node(tmp_path_factory):
-    with with_apis(Broker(tmp_path_factory.mktemp("rest"), {"group.initial.rebalance.delay.ms": "0"})) as broker:
-        yield broker
+BROKER_SETTINGS = {"group.initial.rebalance.delay.ms": "0"}
 
 
 @pytest.fixture

@@ -27,8 +27,8 @@ from confluent_kafka.serialization import MessageField, SerializationContext
 from google.protobuf import json_format
 from google.type import date_pb2
 from harness import mirrors
-from harness.apis import Api, record, with_apis
-from harness.broker import CACHE, KIND, REPO, Broker
+from harness.apis import Api, record
+from harness.broker import CACHE, KIND, REPO
 from harness.drivers import BY_NAME, Driver
 from harness.waiting import LIMIT
 
@@ -165,12 +165,6 @@ class Topic:
         assert self.consume(form) == form.value
         assert self.values() == [form.json]
         return value, headers
-
-
-@pytest.fixture(scope="module")
-def node(tmp_path_factory):
-    with with_apis(Broker(tmp_path_factory.mktemp("clients"))) as broker:
-        yield broker
 
 
 @pytest.fixture

@@ -6,8 +6,8 @@ import uuid
 import pytest
 from confluent_kafka import Producer
 from harness import mirrors, wire
-from harness.apis import Api, framed, record, with_apis
-from harness.broker import KIND, Broker
+from harness.apis import Api, framed, record
+from harness.broker import KIND
 from harness.monitoring import milena, scrape, values
 from harness.waiting import LIMIT
 
@@ -15,12 +15,6 @@ pytestmark = pytest.mark.skipif(KIND == "apache", reason="Apache Kafka has no re
 
 INVALID_RECORD = 87
 PROTO = 'syntax = "proto3"; package p; message A { string a = 1; } message B {}'
-
-
-@pytest.fixture(scope="module")
-def node(tmp_path_factory):
-    with with_apis(Broker(tmp_path_factory.mktemp("validation"))) as broker:
-        yield broker
 
 
 def passes(node, topic, *records):

@@ -16,7 +16,7 @@ from confluent_kafka import Producer
 from harness import tiers, wire
 from harness.broker import KIND, MILENA, REPO, SHORT
 from harness.cluster import Cluster
-from harness.monitoring import PATIENT, milena, milena_json, scrape, values, with_http
+from harness.monitoring import PATIENT, all_with_http, milena, milena_json, scrape, values, with_http
 from harness.object_stores import FaultyS3
 from harness.share_groups import ShareGroup
 from harness.share_sessions import ACCEPT, RENEW, acquired, partitions_of
@@ -40,10 +40,7 @@ def cluster(tmp_path_factory):
     heartbeats = {"group.share.min.heartbeat.interval.ms": "500", "group.share.heartbeat.interval.ms": "500"}
     short = {"group.share.min.record.lock.duration.ms": "1000", "log.initial.task.delay.ms": "0"}
     short |= {"log.retention.check.interval.ms": "200", "log.cleaner.backoff.ms": "200"}
-    cluster = Cluster(tmp_path_factory.mktemp("cluster"), PATIENT | heartbeats | short)
-    for broker in cluster.brokers.values():
-        with_http(broker)
-    with cluster:
+    with all_with_http(Cluster(tmp_path_factory.mktemp("cluster"), PATIENT | heartbeats | short)) as cluster:
         yield cluster
 
 

@@ -2,7 +2,6 @@
 """Logins with signed tokens (OAUTHBEARER): real clients, renewed keys, and tokens that anybody could make."""
 
 import contextlib
-import contextlib
 import subprocess
 import time
 from http.client import HTTPConnection

@@ -1,7 +1,6 @@
 # suite: tools, part tools, needs java, beside others, covers kafka-tools
 """Apache's own command line tools, as they come: 4.4.0 in full, and what old installations (2.8.0) still type."""
 
-import contextlib
 import json
 import pathlib
 import re

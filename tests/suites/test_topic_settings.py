@@ -16,7 +16,7 @@ from harness.tools import Tools
 from harness.waiting import until
 from harness.wire import Peer
 
-SETTINGS = {
+BROKER_SETTINGS = {
     "log.retention.check.interval.ms": "200",
     "log.initial.task.delay.ms": "100",
     "log.cleaner.backoff.ms": "100",
@@ -24,13 +24,6 @@ SETTINGS = {
     "log.flush.offset.checkpoint.interval.ms": "200",
 }
 LATEST = Tools()
-
-
-@pytest.fixture(scope="module")
-def broker(tmp_path_factory):
-    with Broker(tmp_path_factory.mktemp("settings"), SETTINGS) as running:
-        yield running
-        assert running.alive(), f"the broker died, see {running.log}"
 
 
 @pytest.fixture

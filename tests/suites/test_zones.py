@@ -12,7 +12,7 @@ from harness.cluster import Cluster, Isolated
 from harness.commands import run
 from harness.damage import assert_all_is_read, fill
 from harness.drivers import DRIVERS, NEUTRAL, lately
-from harness.monitoring import PATIENT, milena, milena_json, scrape, tool, values, with_http
+from harness.monitoring import PATIENT, findings, milena, milena_json, scrape, tool, values, with_http
 from harness.waiting import until
 
 pytestmark = pytest.mark.skipif(KIND == "apache", reason="these are Milena's own commands and settings")
@@ -25,10 +25,6 @@ def place(nodes, zones):
 
 def explain(broker, zone):
     return milena_json(broker, "explain", "zone", zone)
-
-
-def findings(broker, check):
-    return [it for it in milena_json(broker, "doctor", code=None)["findings"] if it["check"] == check]
 
 
 def voters(broker):
