@@ -63,7 +63,7 @@ def change_default(world, draw):
     world.site.do("kafka-configs", "--alter", "--broker-defaults", "--add-config", f"{name}={value}")
 
 
-@operator(ALONE, lambda has: "budgets" in has and "upgrade" not in has)
+@operator(ALONE, lambda has: "budgets" in has)
 def exceed_budget(world, draw):
     """The refusal costs no acknowledged record, and the applications notice nothing."""
     if not offers("top", "--sort"):
@@ -249,7 +249,7 @@ def elect(world, draw):
     """It fails for the partitions whose first replica is sick."""
     try:
         world.site.run("kafka-leader-election", "--election-type", "preferred", "--all-topic-partitions")
-    except (Failed, subprocess.TimeoutExpired):
+    except Failed, subprocess.TimeoutExpired:
         pass
 
 
@@ -463,7 +463,7 @@ def switch_sites(world, draw):
     world.repeat_tasks()
     world.judge()
     world.start_clients()
-    fail_back(world, draw, "--drop-expired")
+    fail_back(world, draw, "--accept-loss")
 
 
 @operator(ALONE, lambda has: "backup" in has and "standby" not in has)

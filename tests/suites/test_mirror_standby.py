@@ -96,7 +96,7 @@ def test_way_back_returns_offsets_and_rights_and_drops_no_record_unasked(main, s
     create(main, "own")
     right(main, "add", "local", "own")
     assert "(offsets 3 to 4)" in there.wait_topic("t", lambda it: it["has_late_records"])["reason"]
-    refused = back.run("failback", *flags, "--drop-expired", code=1)
+    refused = back.run("failback", *flags, code=1)
     assert "offsets 3 to 4 of t-0" in refused.stdout and "former" in users(main)
     assert "--save" in refused.stderr and offset(standby, "t.saved") == -1
 
@@ -118,13 +118,13 @@ def test_way_back_refuses_clients_deleted_records_and_another_topic_of_the_name(
     commit(standby, "g", "t", 3)
     assert mirrors.delete_records(standby, "t", 2) == 0
     assert "offsets 0 to 1 of t-0, which the source has deleted" in back.run("failback", *flags, code=1).stdout
-    back.run("failback", *flags, "--drop-expired")
+    back.run("failback", *flags, "--accept-loss")
     assert mirrors.delete_records(standby, "t", 3) == 0
-    back.run("failback", *flags, "--drop-expired")
+    back.run("failback", *flags, "--accept-loss")
     milena(standby, "topic", "delete", "t")
     create(standby, "t")
     write(standby, "t", *"vwxyz")
-    assert "offsets 0 to 2 of t-0" in back.run("failback", *flags, "--drop-expired", code=1).stdout
+    assert "offsets 0 to 2 of t-0" in back.run("failback", *flags, code=1).stdout
 
 
 @pytest.mark.full

@@ -169,7 +169,7 @@ def test_mirror_refuses_schema_ids_that_mean_something_else_here(tmp_path):
         assert (
             "wrong schema" in Mirror(target).run("failback", "--source", source.address, "--accept-loss", code=1).stderr
         )
-        mirror = Mirror(target).create(source.address, "--accept-schema-loss")
+        mirror = Mirror(target).create(source.address, "--accept-loss")
         assert "wrong schema" in mirror.run("promote", code=1).stderr
         mirror.run("promote", "--accept-loss")
 
@@ -259,8 +259,7 @@ def test_failback_gives_up_versions_that_only_the_old_site_has_and_every_id_keep
         back, flags, before = Mirror(old), ("--source", standby.address, "--quiet-time", "1ms"), versions(old)
         given_up = [("bill", 1, 4), ("t-key", 1, 5), ("t-value", 2, 2), ("t-value", 3, 3)]
         named = ", ".join(f"version {number} of {subject} (schema {id})" for subject, number, id in given_up)
-        for more in ((), ("--accept-schema-loss", "--drop-expired")):
-            assert f"has {named}; --accept-loss" in back.run("failback", *flags, *more, code=1).stderr
+        assert f"has {named}; --accept-loss" in back.run("failback", *flags, code=1).stderr
         assert "version 2 of t-value" in back.run("failback", *flags, "--accept-loss", "--dry-run").stdout
         assert versions(old) == before
         back.run("failback", *flags, "--accept-loss")
