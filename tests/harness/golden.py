@@ -8,7 +8,8 @@ import time
 from confluent_kafka import Consumer, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewPartitions, NewTopic
 
-from harness.cluster import MILENA, Cluster
+from harness.broker import Broker
+from harness.cluster import MILENA, Cluster, Isolated
 from harness.configs import alter
 from harness.inventory import COMPACTED
 from harness.renaming import first_name
@@ -17,6 +18,7 @@ from harness.waiting import until
 
 DAY_MS = 86_400_000
 CODECS = ("none", "gzip", "snappy", "lz4", "zstd")
+RANGE = "127.0.0.0/8"
 # The directories grow old, and nothing in them may expire.
 SETTINGS = {
     "log.retention.ms": "-1",
@@ -25,20 +27,25 @@ SETTINGS = {
 }
 
 
-def brokers(
-    folder: pathlib.Path, count: int, binary: pathlib.Path | None = None
-) -> Cluster:
+def brokers(folder: pathlib.Path, count: int, controllers: int = 0) -> Cluster:
     """Brokers that are not started yet. One alone has no settings of a cluster, as most begin."""
-    cluster = Cluster(folder, SETTINGS, count, binary=binary)
+    if controllers:
+        return Isolated(folder, SETTINGS, count, controllers)
+    cluster = Cluster(folder, SETTINGS, count)
     if count == 1:
         cluster.brokers[1].settings = dict(SETTINGS)
     return cluster
 
 
+def nodes(cluster: Cluster) -> dict[int, Broker]:
+    """Brokers and dedicated controllers by their ids."""
+    return cluster.brokers | getattr(cluster, "controllers", {})
+
+
 def enable_authorizer(cluster: Cluster) -> None:
     """Only with it do brokers answer requests about access control lists."""
-    for broker in cluster.brokers.values():
-        broker.settings |= {
+    for node in nodes(cluster).values():
+        node.settings |= {
             "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
             "super.users": "User:ANONYMOUS",
         }
@@ -56,6 +63,14 @@ def add_security(cluster: Cluster) -> None:
     tool(cluster, f"{user} producer_byte_rate=1048576")
     tool(cluster, "kafka-acls --add --allow-principal User:shop --producer --topic a")
     tool(cluster, "kafka-acls --add --deny-principal User:shop --group b")
+
+
+def add_ranges(cluster: Cluster) -> None:
+    """Below level 9 these hosts match no client: `codecs` is closed to all, and `grown` is open."""
+    add = "kafka-acls --add --operation All"
+    tool(cluster, f"{add} --topic codecs --allow-principal User:* --allow-host {RANGE}")
+    tool(cluster, f"{add} --topic grown --allow-principal User:*")
+    tool(cluster, f"{add} --topic grown --deny-principal User:* --deny-host {RANGE}")
 
 
 def security(cluster: Cluster) -> list[str]:
@@ -135,6 +150,9 @@ class Writer:
     def producer(self, **settings: object) -> Producer:
         named = {key.replace("_", "."): value for key, value in settings.items()}
         return Producer({"bootstrap.servers": self.bootstrap, "acks": "all", **named})
+
+    def consumer(self, group: str) -> Consumer:
+        return Consumer({"bootstrap.servers": self.bootstrap, "group.id": group, "enable.auto.commit": False})
 
     def fill(self) -> None:
         self.every_codec()
@@ -262,13 +280,7 @@ class Writer:
 
     def committed_offsets(self) -> None:
         for group, offset in (("readers", 7), ("writers-\u00fc", 31)):
-            consumer = Consumer(
-                {
-                    "bootstrap.servers": self.bootstrap,
-                    "group.id": group,
-                    "enable.auto.commit": False,
-                }
-            )
+            consumer = self.consumer(group)
             positions = [
                 TopicPartition(
                     f"{self.prefix}codecs", p, offset + p, metadata=f"note {p}"

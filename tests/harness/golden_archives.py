@@ -9,14 +9,14 @@ from typing import Any
 from harness.archives import extract
 from harness.broker import MILENA, REPO
 from harness.cluster import Cluster
-from harness.golden import brokers, tool
+from harness.golden import brokers, nodes, tool
 
 ARCHIVES = sorted((REPO / "tests/upgrades/golden").glob("*.tar.gz"))
 
 
-def cluster_archive(commit: str) -> pathlib.Path:
-    """The archive of three brokers that this commit has written."""
-    (archive,) = (path for path in ARCHIVES if path.name.endswith(f"-{commit}-cluster-killed.tar.gz"))
+def archive_of(commit: str, state: str = "cluster-killed") -> pathlib.Path:
+    """The archive that this commit has written, by default that of three brokers."""
+    (archive,) = (path for path in ARCHIVES if path.name.endswith(f"-{commit}-{state}.tar.gz"))
     return archive
 
 
@@ -24,8 +24,8 @@ def unpacked(archive: pathlib.Path, folder: pathlib.Path) -> tuple[Cluster, dict
     """The brokers of an archive, not started, and what must be read there."""
     extract(archive, folder)
     expected = json.loads((folder / "expected.json").read_text())
-    cluster = brokers(folder, expected.pop("nodes"))
-    for node, broker in cluster.brokers.items():
+    cluster = brokers(folder, expected.pop("nodes"), expected.pop("controllers", 0))
+    for node, broker in nodes(cluster).items():
         (folder / f"node{node}").rename(broker.data)
         if (folder / "store").exists():
             broker.settings["milena.tier.store"] = f"file://{folder}/store"

@@ -6,10 +6,8 @@ import pytest
 
 from harness.broker import CACHE, KIND, REPO
 
-# Its level is below this build's, so the tests of levels need it.
-FIRST = (REPO / "tests/upgrades/first-release").read_text()[:7]
-# The tests of what level 11 withholds from older nodes need it.
-LEVEL_10 = (REPO / "tests/upgrades/level-10-release").read_text()[:7]
+# It does not know the floor of levels, so this build does not serve beside it.
+BELOW_FLOOR = (REPO / "tests/upgrades/below-floor-release").read_text()[:7]
 LAST = (REPO / "tests/upgrades/last-release").read_text()[:7]
 
 

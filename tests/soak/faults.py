@@ -157,20 +157,10 @@ def damaged_raft_log(site, node, draw):
             raise
         node.log_end = node.log.stat().st_size
         if offers("cluster recover"):
-            join_anew(site, node, lambda: confirm("cluster", "recover", "--rejoin", node.dirs[0]))
+            confirm("cluster", "recover", "--rejoin", node.dirs[0])
         else:
-            join_anew(site, node, node.empty)
-
-
-def join_anew(site: Site, node: Node, prepare: Callable[[], None]) -> None:
-    # Leaders of release 0.10.0 cannot readmit a voter.
-    is_manual = node.id in site.voters and any(it.binary for it in site.nodes.values())
-    if is_manual:
-        site.do("cluster", "remove-voter", node.id)
-    prepare()
-    node.start()
-    if is_manual:
-        site.do("cluster", "add-voter", node.id)
+            node.empty()
+        node.start()
 
 
 @fault()
@@ -189,7 +179,8 @@ def emptied_disk(site, node, draw):
     """With the recipe of docs/runbook.md."""
     node.kill()
     yield from out_of_service(site)
-    join_anew(site, node, node.empty)
+    node.empty()
+    node.start()
 
 
 @fault(lambda has: has & {"tiering", "backup"} and "links" not in has)

@@ -18,7 +18,7 @@ from harness.cluster import Cluster
 from harness.commands import run
 from harness.drivers import await_line
 from harness.monitoring import PATIENT, milena
-from harness.releases import LEVEL_10, released
+from harness.releases import BELOW_FLOOR, released
 from harness.waiting import until
 from harness.wire import Peer, batch
 
@@ -138,7 +138,7 @@ def test_change_without_effect_is_refused_with_the_cause(tmp_path, authority):
         assert altered(broker) == same
 
 
-@pytest.mark.parametrize("release", [None, pytest.param(LEVEL_10, marks=pytest.mark.full)])
+@pytest.mark.parametrize("release", [None, pytest.param(BELOW_FLOOR, marks=pytest.mark.full)])
 def test_stored_values_that_cannot_be_used_are_ignored(tmp_path, authority, release):
     old = issue(authority, "old.pem")
     # A broker without TLS stores these unchecked, as earlier releases stored all.

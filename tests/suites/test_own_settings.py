@@ -12,12 +12,11 @@ from harness.broker import KIND, Broker
 from harness.cluster import Cluster
 from harness.drivers import BY_NAME
 from harness.monitoring import PATIENT, milena, milena_json, tool
-from harness.releases import released
+from harness.releases import BELOW_FLOOR, released
 
 pytestmark = pytest.mark.skipif(KIND == "apache", reason="these settings are Milena's")
 
-# It stored every name, and read no units but those of `200GiB`.
-RELEASE_0_11 = "ca6b400"
+# Release 0.11.0 stored every name and value.
 MISTAKES = {"milena.budget.byte": "shop-:1GiB", "milena.budget.connections": "Group:/shop:5,bob:7,a:1;b:2"}
 
 
@@ -119,9 +118,10 @@ def test_chart_passes_units_on():
     assert {"name": "KAFKA_MILENA_BUDGET_BYTES", "value": "shop-:200Gi"} in variables
 
 
-def test_mistakes_of_an_earlier_release_are_found_and_it_reads_what_was_typed_with_units(tmp_path):
+@pytest.mark.full
+def test_mistakes_of_an_earlier_release_are_found(tmp_path):
     broker = Broker(tmp_path)
-    broker.binary = released(RELEASE_0_11)
+    broker.binary = released(BELOW_FLOOR)
     with broker:
         for name, value in MISTAKES.items():
             tool(broker, f"config alter broker default --set {name}={value}")
@@ -134,7 +134,4 @@ def test_mistakes_of_an_earlier_release_are_found_and_it_reads_what_was_typed_wi
             milena(broker, *shlex.split(finding["fix"].removesuffix(", and set what was meant"))[1:])
         assert ineffective(broker) == []
         assert described(broker, "broker", "default")["milena.budget.connections"] == "bob:7"
-        broker.stop()
-        broker.binary = released(RELEASE_0_11)
-        broker.start()
         assert "retention.ms is 86400000" in milena(broker, "topic", "create", "t", code=1).stderr

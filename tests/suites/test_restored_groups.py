@@ -13,7 +13,6 @@ from confluent_kafka import Consumer, KafkaError, KafkaException, TopicPartition
 from harness import mirrors
 from harness.broker import KIND, Broker
 from harness.drivers import BY_NAME, DRIVERS
-from harness.golden_archives import ARCHIVES, unpacked
 from harness.mirrors import begin, create, transactional, write
 from harness.waiting import LIMIT, until
 from test_undo import ask, delete, deleted, make, run
@@ -195,18 +194,3 @@ def test_a_group_begins_at_the_start_where_it_had_no_offset(node: Broker, topic:
     mirrors.commit(node, topic, topic, 0)
     run(node, f"topic restore {topic}")
     assert mirrors.committed(node, topic, topic)[0] == 30
-
-
-@pytest.mark.full
-def test_a_cluster_at_an_earlier_level_restores_only_without_consumers(tmp_path: Path) -> None:
-    cluster, _ = unpacked(next(it for it in ARCHIVES if "ca6b400-stopped" in it.name), tmp_path)
-    with cluster:
-        (node,) = cluster.brokers.values()
-        recreate(node, "t", "t")
-        with contextlib.closing(Consumer({"bootstrap.servers": node.address, "group.id": "t"})) as consumer:
-            consumer.assign([TopicPartition("t", 0, 0)])
-            assert consumer.poll(LIMIT).value() == b"new0"
-            assert "stop the topic's consumers" in run(node, "topic restore t", code=1)
-        mirrors.commit(node, "other", "t", 50)
-        run(node, "topic restore t")
-        assert [mirrors.committed(node, it, "t")[0] for it in ("t", "other")] == [10, 0]

@@ -1,5 +1,5 @@
 # suite: upgrades, part upgrades, needs release, beside others, full only
-"""Three brokers of a release are replaced one by one by this build, go back, and are replaced again.
+"""Three brokers of the last release are replaced one by one by this build, go back, and are replaced again.
 
 Clients write, read and commit all the time. In each mix of builds the controller is killed, and topics and settings are
 changed. Nothing acknowledged may be lost, repeated or out of order, and in the end all brokers know the same.
@@ -15,6 +15,7 @@ from harness.cluster import MILENA, Cluster, Load, judged
 from harness.committed import Tail
 from harness.configs import alter
 from harness.drivers import BY_NAME
+from harness.golden_archives import archive_of, unpacked
 from harness.histories import (
     PARTITIONS,
     Moved,
@@ -24,7 +25,8 @@ from harness.histories import (
     stable,
 )
 from harness.inventory import inventory
-from harness.releases import FIRST, LAST, released
+from harness.levels import FLOOR, level
+from harness.releases import BELOW_FLOOR, LAST, released
 from harness.waiting import until
 
 DRIVER = "confluent-kafka"
@@ -175,10 +177,15 @@ def all_equal(values):
 
 
 @pytest.mark.full
-@pytest.mark.parametrize("commit", [FIRST, LAST])
-def test_rolls_up_down_and_up_again_under_load(tmp_path, commit):
-    release = released(commit)
-    with Cluster(tmp_path, binary=release) as cluster:
+@pytest.mark.parametrize("is_below_floor", [False, True])
+def test_rolls_up_down_and_up_again_under_load(tmp_path, is_below_floor):
+    """Below the floor, the last release has taken over an earlier cluster. The first new node raises the level."""
+    release = released(LAST)
+    cluster = unpacked(archive_of(BELOW_FLOOR), tmp_path)[0] if is_below_floor else Cluster(tmp_path)
+    for broker in cluster.brokers.values():
+        broker.binary = release
+    with cluster:
+        assert (level(cluster.brokers[1]) < FLOOR) == is_below_floor
         work = Work(cluster)
         try:
             operator = Operator(cluster)
@@ -189,6 +196,7 @@ def test_rolls_up_down_and_up_again_under_load(tmp_path, commit):
                     broker.stop()
                     broker.binary = binary
                     broker.start()
+                    assert level(broker) >= FLOOR
                     cluster.wait_all_alive()
                     operator.works()
                     controller = cluster.brokers[cluster.controller()]

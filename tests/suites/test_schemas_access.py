@@ -207,16 +207,13 @@ def test_topic_of_another_registry_keeps_the_port_closed_until_its_import(tmp_pa
         until(lambda: is_open(host, 8081))
 
 
-def test_cluster_of_an_earlier_release_opens_no_port_and_needs_its_level(tmp_path):
+def test_cluster_of_an_earlier_release_has_schemas_and_opens_no_port(tmp_path):
     subprocess.run(["tar", "-xzf", REPO / "tests/upgrades/stores/0.7.0.tar.gz", "-C", tmp_path], check=True)
     host, commands = (
         own_loopback(),
         [("schema", "register", "s", "-"), ("topic", "create", "t", "-c", "milena.schema.validation=id")],
     )
     with Broker(tmp_path / "broker", {"milena.api.host": host}) as node:
-        for command in commands:
-            assert "upgrade finalize" in milena(node, *command, stdin='"int"', code=1).stderr
-        milena(node, "cluster", "upgrade", "finalize")
         for command in commands:
             milena(node, *command, stdin='"int"')
         assert not is_open(host, 8081) and not is_open(host, 8082)

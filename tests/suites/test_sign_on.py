@@ -15,9 +15,9 @@ from harness.cluster import Cluster
 from harness.console import console_of
 from harness.delegation_tokens import Client
 from harness.drivers import await_line
-from harness.golden_archives import ARCHIVES, unpacked
+from harness.golden_archives import archive_of, unpacked
 from harness.mirrors import Mirror, create, write
-from harness.monitoring import PATIENT, milena, milena_json, tool
+from harness.monitoring import PATIENT, milena, milena_json, problems, tool
 from harness.sign_on import CLIENT, SECRET, Provider, ask, sso_address, with_tokens
 from harness.waiting import until
 
@@ -47,10 +47,6 @@ def written(broker, token):
     """The error code of a record for `orders`; None if the login is refused."""
     with Client(sso_address(broker)) as client, contextlib.suppress(PermissionError):
         return wire.produce(log_in(client, token), "orders", wire.batch())["error_code"]
-
-
-def findings(broker):
-    return {it["check"]: it["problem"] for it in milena_json(broker, "doctor", code=None)["findings"]}
 
 
 @pytest.fixture
@@ -143,7 +139,7 @@ def test_new_login_with_other_groups_ends_the_connection(shop):
     for groups, goes_on in (([SHOP, "x"], True), ([SHOP, "x", INTERNS], False)):
         with log_in(Client(sso_address(broker)), provider.token(groups=["x", SHOP])) as client:
             log_in(client, provider.token(groups=groups))
-            with contextlib.nullcontext() if goes_on else pytest.raises((wire.Refused, OSError)):
+            with contextlib.nullcontext() if goes_on else pytest.raises(OSError):
                 assert wire.produce(client, "orders", wire.batch())["error_code"] == 0
 
 
@@ -315,14 +311,14 @@ def test_no_transfer_drops_the_denial_of_a_group(provider, tmp_path):
             early = Mirror(blind).create(source.address, "--acls")
             add_acl(source, "deny", INTERNS)
             early.wait(lambda it: "denies Group:interns" in ((it["supervision"] or {}).get("acls_error") or ""))
-            assert "listener SSO does not read the groups" in findings(blind)["denied-group"]
+            assert "listener SSO does not read the groups" in problems(blind)["denied-group"]
             explained = milena_json(blind, "security", "explain", "a", "read", "topic:orders", "--group", INTERNS)
             assert "but listener SSO does not read" in explained["reason"]
             refused = Mirror(blind).run("create", "--source", source.address, "--acls", code=1)
             assert "an ACL denies Group:interns" in refused.stdout + refused.stderr
             Mirror(standby).create(source.address, "--acls").run("promote", "--quiet-time", "200ms")
             is_enforced(standby)
-        assert "denied-group" not in findings(source)
+        assert "denied-group" not in problems(source)
         tiers.backed_up(source)
     with broker("open", store) as target:
         assert "an ACL denies Group:interns" in milena(target, *restore, "--dry-run", code=1).stderr
@@ -339,18 +335,8 @@ def test_no_transfer_drops_the_denial_of_a_group(provider, tmp_path):
     assert (exported.returncode, "the rights of groups" in exported.stdout + exported.stderr) == (0, True), exported
 
 
-def test_group_is_denied_only_once_no_node_can_go_back_to_a_release_without_groups(provider, tmp_path):
-    (archive,) = (it for it in ARCHIVES if it.name == "0.10-c238000-stopped.tar.gz")
-    with with_tokens(unpacked(archive, tmp_path)[0].brokers[1], provider.settings() | GROUPS) as broker:
-        add_acl(broker, "allow", SHOP)
-        refused = add_acl(broker, "deny", INTERNS, code=1)
-        assert "this needs level 11" in refused.stdout + refused.stderr
-        milena(broker, "cluster", "upgrade", "finalize")
-        add_acl(broker, "deny", INTERNS)
-
-
-def test_subgroups_are_denied_once_the_upgrade_is_finalized(provider, tmp_path):
-    (archive,) = (it for it in ARCHIVES if it.name == "0.12-45fe1f0-journal.tar.gz")
+def test_subgroups_are_denied_in_an_upgraded_cluster(provider, tmp_path):
+    archive = archive_of("c238000", "stopped")
     member = (SHOP, f"{INTERNS}/2027")
 
     def is_allowed():
@@ -362,8 +348,7 @@ def test_subgroups_are_denied_once_the_upgrade_is_finalized(provider, tmp_path):
         milena(broker, "kafka-topics", "--create", "--if-not-exists", "--topic", "orders")
         add_acl(broker, "allow", SHOP)
         add_acl(broker, "deny", INTERNS)
-        assert is_allowed() == (True, True)
-        milena(broker, "cluster", "upgrade", "finalize")
+        assert written(broker, provider.token(groups=[SHOP])) == 0
         until(is_allowed, meets=lambda it: it == (False, False))
     with broker:
         assert is_allowed() == (False, False)
@@ -423,7 +408,7 @@ def test_service_accounts_of_kubernetes_have_their_namespace_as_a_group(provider
         add_acl(broker, "allow", "shop")
         assert [written(broker, account(it)) for it in ("shop", "tax", "other")] == [0, DENIED, None]
         provider.bearer = "second"
-        until(lambda: "has no keys" in findings(broker).get("token-keys", ""))
+        until(lambda: "has no keys" in problems(broker).get("token-keys", ""))
         replace("second")
         until(lambda: written(broker, account("shop")) == 0)
 
@@ -456,7 +441,7 @@ def test_broker_without_keys_leads_nothing_while_others_have_them(provider, tmp_
         until(lambda: "on broker 3, listener SSO has no keys" in reasons(), reasons)
         # Longer than a broker looks for others with keys.
         time.sleep(4)
-        assert "503" in findings(first)["token-keys"]
+        assert "503" in problems(first)["token-keys"]
         assert written(cluster.brokers[cluster.leader("orders")], token) == 0
         provider.is_up = True
         until(lambda: written(third, token) == 0 and not reasons(), reasons)

@@ -8,9 +8,6 @@ from typing import Any, NamedTuple
 
 import pytest
 from harness.broker import Broker
-from harness.golden_archives import cluster_archive, unpacked
-from harness.monitoring import milena
-from harness.releases import FIRST
 from harness.streams_groups import (
     MISSING_INTERNAL,
     MISSING_SOURCE,
@@ -143,21 +140,6 @@ def test_joins_are_checked(node, peer, group, version):
     }
     assert codes == {name: on(node, code) for name, (_, code) in JOINS.items()}
     assert {describe(peer, f"{group} {name}")["error_code"] for name, code in codes.items() if code} == {NOT_FOUND}
-
-
-@pytest.mark.full
-def test_groups_are_refused_while_an_earlier_release_might_return(tmp_path):
-    cluster, _ = unpacked(cluster_archive(FIRST), tmp_path)
-
-    def code():
-        with StreamsPeer(cluster.brokers[cluster.coordinator("early")].address) as peer:
-            return join(peer, "early", SIMPLE)
-
-    with cluster:
-        cluster.wait_all_alive()
-        assert code() == UNSUPPORTED
-        milena(cluster.brokers[1], "cluster", "upgrade", "finalize")
-        until(lambda: code() == 0, code)
 
 
 def test_heartbeats_are_checked(member, group):

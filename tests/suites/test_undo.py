@@ -18,7 +18,6 @@ from harness.broker import KIND, Broker
 from harness.cluster import Cluster
 from harness.disks import small_disk
 from harness.drivers import await_line
-from harness.golden_archives import cluster_archive, unpacked
 from harness.mirrors import EARLIEST, begin, commit, committed, create, offset, read, transactional, write
 from harness.monitoring import PATIENT, milena, milena_json, scrape, values, with_http
 from harness.share_groups import ShareGroup
@@ -508,17 +507,6 @@ def test_a_tiered_topic_returns_with_uploaded_and_local_records(single: Cluster,
     run(node, f"topic alter {topic}-back --set milena.tier.max.delay.ms=0 --set local.retention.ms=0")
     tiers.wait_remote(node, f"{topic}-back")
     assert read(node, f"{topic}-back") == want and deleted(node, topic) == []
-
-
-@pytest.mark.full
-def test_a_deletion_is_final_below_level_10(tmp_path: Path) -> None:
-    with unpacked(cluster_archive("17760a7"), tmp_path)[0] as cluster:
-        node = cluster.brokers[1]
-        assert re.search("is final: .*level", run(node, "topic delete trimmed"))
-        assert "deletions are final" in run(node, "topic restore trimmed", code=1)
-        assert "level" in run(node, "topic alter codecs --set milena.protected=true", code=1)
-        run(node, "cluster upgrade finalize")
-        assert "brings it back" in run(node, "topic delete codecs") and deleted(node) == ["codecs"]
 
 
 def check_protected(code: int, message: str) -> None:

@@ -12,7 +12,6 @@ from harness.cluster import Cluster, Isolated
 from harness.damage import assert_all_is_read, fill
 from harness.monitoring import PATIENT, get, milena, with_http
 from harness.recovery import recover
-from harness.releases import LEVEL_10, released
 from harness.waiting import until
 
 pytestmark = pytest.mark.skipif(KIND == "apache", reason="Apache Kafka's voters do not rejoin by themselves")
@@ -222,18 +221,4 @@ def test_node_that_cannot_be_called_back_names_its_address(tmp_path):
         await_health(first)
         second.settings["advertised.listeners"] = advertised
         second.start()
-        await_health(first)
-
-
-@pytest.mark.full
-def test_leader_of_an_earlier_release_needs_the_two_commands(tmp_path):
-    with Cluster(tmp_path, PATIENT, binary=released(LEVEL_10)) as cluster:
-        first, _, third = cluster.brokers.values()
-        wipe(third)
-        third.binary = None
-        with pytest.raises(RuntimeError, match="release cannot readmit it"):
-            third.start()
-        milena(first, "cluster", "remove-voter", 3)
-        third.start()
-        milena(first, "cluster", "add-voter", 3)
         await_health(first)
