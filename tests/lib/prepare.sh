@@ -158,23 +158,17 @@ prepare_flink() {
         stamped flink-job "$manifest" "$job" -- javac -cp "$cache/flink/libs/*" -d "$cache/flink/classes" "$job"
 }
 
-# build_release COMMIT: builds that commit's binary. What cargo has built for this tree already, and is not our own code, is used again.
+# build_release COMMIT: builds that commit's binary. The releases share one folder, so their libraries are compiled once.
 build_release() {
-    local built=${CARGO_TARGET_DIR:-$repo/target} folder=$cache/release-${1:0:7} code=0
-    local work=$built/release-${1:0:7}
-    rm -rf "$work" && mkdir -p "$work/source" "$work/debug" "$folder" || return 1
-    git -C "$repo" archive "$1" | tar x -C "$work/source" || return 1
+    local work=${CARGO_TARGET_DIR:-$repo/target}/releases folder=$cache/release-${1:0:7} code=0
+    local source=$work/source-${1:0:7}
+    rm -rf "$source" && mkdir -p "$source" "$folder" || return 1
+    git -C "$repo" archive "$1" | tar x -C "$source" || return 1
     # Within this tree, cargo would add the release's flags to ours.
-    rm -rf "$work/source/.cargo"
-    # With this tree's profiles, which end its manifest, the same dependencies fit.
-    sed -i '/^\[profile\./,$d' "$work/source/Cargo.toml"
-    sed -n '/^\[profile\./,$p' "$repo/Cargo.toml" >>"$work/source/Cargo.toml"
-    if [ -d "$built/debug/deps" ]; then
-        (cd "$built/debug" && find .fingerprint build deps -mindepth 1 -maxdepth 1 -not -name '*milena*' -print0 | xargs -0 cp -al --parents -t "$work/debug")
-    fi
-    (cd "$work/source" && CARGO_TARGET_DIR=$work CARGO_INCREMENTAL=0 cargo build --locked --quiet -p milena-cli --bin milena) &&
+    rm -rf "$source/.cargo"
+    (cd "$source" && CARGO_TARGET_DIR=.. CARGO_INCREMENTAL=0 cargo build --locked --quiet -p milena-cli --bin milena) &&
         cp "$work/debug/milena" "$folder/milena" || code=1
-    rm -rf "$work"
+    rm -rf "$source"
     return $code
 }
 
