@@ -101,7 +101,8 @@ def test_node_does_not_serve_beside_a_release_below_the_floor(tmp_path):
         first.launch()
         second.start()
         assert level(second) == FLOOR
-        assert f"level {FLOOR}" in refusal(third)
+        # The others refuse its calls, so it never learns of the level.
+        assert "could not register" in refusal(third)
         third.binary = None
         third.start()
         until(lambda: stored_level(third) == FLOOR)
