@@ -28,7 +28,6 @@ from harness.waiting import LIMIT, until
 from test_console_actions import ENTRY, Viewer
 from test_delegation_tokens import Node
 from test_roles import voters
-from test_topic_copy import merge_steps
 from test_undo import ask, make, run
 
 pytestmark = pytest.mark.skipif(KIND == "apache", reason="Apache Kafka logs only decisions about permissions")
@@ -80,7 +79,6 @@ DATA: Changes = {
     "AlterReplicaLogDirs": ("replica moves: t-0", "/.*/disk-[ab]"),
     "DeleteTopics": ("topic deleted: t", OUTLINE),
     "Undo.Restore": ("topic restored: u", "t id=.{22}"),
-    "Merge.Exchange": ("topic restored: u", "u id=.{22}"),
     "Merge.ExchangeWithStarts": ("topic restored: u", "u id=.{22}"),
     "Undo.Purge": ("deleted topic erased: u", OUTLINE),
     "UpdateFeatures": ("feature set: streams.version to 0", "1"),
@@ -266,11 +264,6 @@ def test_changes_of_topics_records_and_groups(node: Node) -> None:
     run(node, "topic delete u")
     make(node, "u", "f")
     audit.tool("Merge.ExchangeWithStarts", "topic restore u")
-    run(node, "topic delete u")
-    make(node, "u", "g")
-    step = merge_steps(node, "u")
-    with audit.of("Merge.Exchange"):
-        assert step(exchange=step(hold={"finishing": [], "lease_ms": 30_000}))
     audit.tool("Undo.Purge", "topic delete u --purge")
     update = {"feature": "streams.version", "max_version_level": 0, "upgrade_type": 2}
     audit.ask("UpdateFeatures", 1, feature_updates=[update])

@@ -473,12 +473,12 @@ def test_no_exchange_follows_a_hold_that_has_ended(tmp_path: Path) -> None:
         step = merge_steps(node, "t")
         held = step(hold={"finishing": [], "lease_ms": 0})
         write(node, "t", "after the lease")
-        assert step(exchange=held) is False
+        assert step(exchange_with_starts=[held, [0]]) is False
         held = step(hold={"finishing": [], "lease_ms": 30_000})
         node.kill()
         node.start()
         write(node, "t", "after the crash")
-        assert step(exchange=held) is False and step(exchange=[]) is False
+        assert step(exchange_with_starts=[held, [0]]) is False and step(exchange_with_starts=[[], [0]]) is False
         run(node, "topic restore t")
         assert values(node, "t") == ["old", "after the lease", "after the crash"]
 
