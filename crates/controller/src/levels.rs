@@ -68,16 +68,18 @@ pub async fn reach_floor(
     }
     let (asked, is_manual) = (ask(members, &before).await, config.upgrade_finalize() != "auto");
     let raise = |image: &Image| floor::raise(image, &asked, is_manual).map_err(Refusal::BelowFloor);
-    for acl in controller.change(raise).await?.answer {
+    // Before the change, whose answer may be lost.
+    for acl in raise(&before).map_err(ChangeError::Refused)?.answer {
         warn!(
             principal = acl.principal.as_str(),
             host = %acl.host,
             permission = ?acl.permission,
             operation = ?acl.operation,
             resource = ?acl.resource,
-            "ACL removed: its range of addresses matched no client; add it again with `kafka-acls --add` to put it in force"
+            "ACL removed with the raise of the level: its range of addresses matched no client; add it again with `kafka-acls --add` to put it in force"
         );
     }
+    controller.change(raise).await?;
     info!(from = %before.level(), to = %Level::FLOOR, event = "quorum", "level raised to the floor");
     Ok(())
 }

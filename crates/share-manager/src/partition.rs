@@ -183,6 +183,7 @@ impl SharePartition {
             self.change(|window| {
                 if self.rules_index.fetch_max(settings.index, Ordering::Relaxed) < settings.index {
                     window.set_rules(settings.rules);
+                    window.allow_stored_locks(settings.stores_locks());
                 }
             });
         }

@@ -139,6 +139,7 @@ fn lead(shares: &Shares, partition: &Arc<SharePartition>, state: &PartitionState
     let mut state = LeaderState::new(state, pages.into_iter().flatten(), |_| end.map(|(_, end)| end.0));
     let settings = shares.settings(&partition.id.group);
     state.window.set_rules(settings.rules);
+    state.window.allow_stored_locks(settings.stores_locks());
     state.window.inherit_locks(now_ms());
     if has_unknown_locks {
         let end = end_of_epoch(partition.tenure.leader_epoch - 1).ok().flatten();

@@ -154,7 +154,11 @@ impl World {
                         format!("{found:?} at {at}, not {:?}", promised.committed.get(at as usize))
                     }),
             },
-            Err(refusal) => self.replica(node, partition).map(|_| format!("{refusal:?}")),
+            // A leader that may have lost its end serves no client until it has reported that.
+            Err(refusal) => self
+                .replica(node, partition)
+                .filter(|it| !it.state().owes_end())
+                .map(|_| format!("{refusal:?}")),
         };
         self.stats.reads += 1;
         if let Some(wrong) = wrong {

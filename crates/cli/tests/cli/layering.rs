@@ -150,7 +150,7 @@ fn pure_packages_are_linted_for_clocks_and_randomness() {
 fn tools_and_drills_do_not_depend_on_the_broker() {
     let edges = actual();
     assert!(reaches(&edges, "broker", "server-common"));
-    for package in ["admin", "tool-common", "tools", "kafka-tools", "drill"] {
+    for package in ["admin", "tool-common", "commands", "kafka-tools", "drill"] {
         // Every part of the broker uses `server-common`.
         assert!(!reaches(&edges, package, "server-common"), "{package} depends on a part of the broker");
     }

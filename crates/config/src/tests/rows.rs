@@ -190,7 +190,7 @@ fn a_setting_that_the_broker_reads_is_not_said_to_come_later() {
     let is_shell = |part: &&str| {
         std::fs::read_to_string(crates.join(part).join("Cargo.toml")).unwrap().contains("tokio")
     };
-    for part in parts.filter(is_shell).chain(["broker", "formatting"]) {
+    for part in parts.filter(is_shell).chain(["broker", "storage-format"]) {
         read_sources(&crates.join(part).join("src"), &mut code);
     }
     let read: Vec<_> = all_rows()

@@ -41,13 +41,13 @@ flaws! {
     RemovedBeginning,
     /// Another old segment is short or missing.
     MissingSegment,
-    /// As [`Self::MissingSegment`], and its size is unknown.
+    /// The same, and its size is unknown.
     LostSegment,
     /// There is a gap, and no `segment-summary`.
     Gap,
-    /// As [`Self::Gap`], in a compacted log.
+    /// The same in a compacted log.
     CompactedGap,
-    /// As [`Self::CompactedGap`], after a loss of power.
+    /// The same after a loss of power.
     CompactedGapAfterPowerLoss,
     /// The log begins after the end of tiered storage.
     GapAfterTier,

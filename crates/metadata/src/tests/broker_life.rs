@@ -163,10 +163,10 @@ fn an_unclean_stop_leaves_every_list() {
     assert_eq!(lab.shape("t", 0), (vec![1, 2], vec![], vec![2], None), "1 may not lead, alive as it is");
 }
 
-/// All brokers lose power and restart one by one. No controller was running to fence them. The last leader may have
+/// All brokers lose power and restart one by one. No controller was running to fence them. Any of them may have
 /// flushed what the others had not.
 #[test]
-fn after_a_power_cut_of_all_the_last_leader_leads() {
+fn after_a_power_cut_of_all_the_longest_log_leads() {
     for order in [[1, 2, 3], [3, 2, 1], [2, 1, 3]] {
         let mut lab = Lab::of(3);
         lab.assign("t", &[&[1, 2, 3]]);
@@ -176,7 +176,12 @@ fn after_a_power_cut_of_all_the_last_leader_leads() {
             lab.register(Registration { gone, predecessor_is_gone: true, ..registration(id, None) }).unwrap();
             lab.unfence(id);
         }
-        assert_eq!((lab.shape("t", 0).3, lab.partition("t", 0).recovering), (Some(1), true), "{order:?}");
+        for (longest, ends) in [(1, [9, 5, 5]), (3, [5, 5, 9])] {
+            let back = [(1, 0, ends[0]), (2, 0, ends[1]), (3, 0, ends[2])];
+            let proposed = super::longest_log::proposed(&lab, &back, false);
+            let elected = Vec::from_iter(proposed.iter().map(|it| (it.leader, it.recovering)));
+            assert_eq!(elected, [(Some(BrokerId(longest)), true)], "{order:?}");
+        }
     }
 }
 

@@ -21,13 +21,6 @@ pub(super) const MARKER: OwedMarker = OwedMarker {
 };
 
 impl Lab {
-    fn with_undo() -> Self {
-        let mut lab = Self::of(3);
-        let level = FeatureSet { name: milena_levels::FEATURE.into(), level: Level::NEWEST.0 };
-        lab.commit(Decision { records: vec![level.into()], answer: () });
-        lab
-    }
-
     fn hide(&mut self, name: &str, now_ms: i64) -> Uuid {
         let wanted = [TopicToDelete { name: Some(name.into()), id: Uuid::ZERO }];
         self.commit(deletions::delete(self.image(), &self.config, &wanted, now_ms).unwrap())[0].id
@@ -40,7 +33,7 @@ impl Lab {
 
 #[test]
 fn hidden_topic_is_found_by_no_name_or_id_and_returns_with_its_settings() {
-    let mut lab = Lab::with_undo();
+    let mut lab = Lab::of(3);
     lab.create(&[with_configs("a.b", &[("retention.ms", Some("5"))])]).unwrap();
     let settings = lab.image().overrides(&Resource::Topic("a.b".into()));
     let id = lab.hide("a.b", 0);
@@ -65,7 +58,7 @@ fn hidden_topic_is_found_by_no_name_or_id_and_returns_with_its_settings() {
 
 #[test]
 fn hidden_topic_has_elections_and_returns_only_with_its_markers() {
-    let mut lab = Lab::with_undo();
+    let mut lab = Lab::of(3);
     lab.assign("a", &[&[1, 2]]);
     let id = lab.hide("a", 0);
     lab.fence(1);
@@ -82,7 +75,7 @@ fn hidden_topic_has_elections_and_returns_only_with_its_markers() {
 
 #[test]
 fn oldest_deletions_give_way_whatever_the_clocks_say() {
-    let mut lab = Lab::with_undo().configured(&[("milena.undo.max.topics", "2")]);
+    let mut lab = Lab::of(3).configured(&[("milena.undo.max.topics", "2")]);
     for (name, partitions, now_ms, want) in [
         ("a", 1, 9, &["a"][..]),
         ("b", 1, 5, &["a", "b"]),
@@ -98,7 +91,7 @@ fn oldest_deletions_give_way_whatever_the_clocks_say() {
 
 #[test]
 fn only_as_many_are_erased_as_time_and_space_demand() {
-    let mut lab = Lab::with_undo();
+    let mut lab = Lab::of(3);
     let ids = [("a", 0), ("b", 10), ("c", 20)].map(|(name, now_ms)| {
         lab.assign(name, &[&[1]]);
         lab.hide(name, now_ms)
@@ -119,17 +112,16 @@ fn only_as_many_are_erased_as_time_and_space_demand() {
 }
 
 #[test]
-fn deletion_is_final_below_the_level_and_without_time() {
-    for mut lab in [Lab::of(3), Lab::with_undo().configured(&[("milena.undo.ms", "0")])] {
-        lab.assign("a", &[&[1]]);
-        let id = lab.hide("a", 0);
-        assert_eq!(lab.image().stored_topic(id), None);
-    }
+fn deletion_is_final_without_time() {
+    let mut lab = Lab::of(3).configured(&[("milena.undo.ms", "0")]);
+    lab.assign("a", &[&[1]]);
+    let id = lab.hide("a", 0);
+    assert_eq!(lab.image().stored_topic(id), None);
 }
 
 #[test]
 fn no_removal_takes_a_protected_topic() {
-    let mut lab = Lab::with_undo();
+    let mut lab = Lab::of(3);
     lab.create(&[with_configs("a", &[("milena.protected", Some("true"))])]).unwrap();
     for how in [Removal::Keep { now_ms: 0 }, Removal::Replace { now_ms: 0 }, Removal::Erase] {
         let removed = deletions::remove(lab.image(), &lab.config, lab.image().topic("a").unwrap(), how);
@@ -139,7 +131,7 @@ fn no_removal_takes_a_protected_topic() {
 
 #[test]
 fn each_name_of_a_topic_keeps_its_id() {
-    let mut lab = Lab::with_undo();
+    let mut lab = Lab::of(3);
     let a = lab.assign("a", &[&[1]]);
     let [b, c, rest @ ..] = [("a", "b"), ("b", "c"), ("c", "a"), ("a", "b")].map(|(from, to)| {
         lab.hide(from, 0);
@@ -162,7 +154,7 @@ fn protected_topic_keeps_only_the_defaults_that_an_edited_file_shortens() {
         (("log.cleanup.policy", "compact"), None, Some(("cleanup.policy", "delete"))),
         (("log.cleaner.delete.retention.ms", "1"), None, None),
     ] {
-        let mut lab = Lab::with_undo();
+        let mut lab = Lab::of(3);
         assert_eq!(protection::keep_retention(lab.image(), &lab.config, BrokerId(1)), []);
         let (resource, value) = (Resource::Broker(String::new()), dynamic_ms.map(str::to_owned));
         let records = vec![ConfigSet { resource, name: "log.retention.ms".into(), value }.into()];

@@ -156,7 +156,10 @@ fn after_a_power_cut_of_all_an_empty_replica_does_not_lead() {
             lab.unfence(id);
             assert_ne!(leaders(&lab, 1), [Some(1)], "{order:?}");
         }
-        assert_eq!((leaders(&lab, 1), lost(&lab, 1)), (vec![Some(2)], vec![false]), "{order:?}");
+        let partition = &lab.image().topics().next().unwrap().partitions[0];
+        let mut candidates = crate::decide::longest_log::candidates(lab.image(), partition);
+        candidates.sort();
+        assert_eq!(candidates, ids(&[2, 3]), "{order:?}");
     }
 }
 

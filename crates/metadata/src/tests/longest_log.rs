@@ -16,7 +16,7 @@ fn all_away(flush_messages: &str) -> Lab {
 }
 
 /// The records that brokers propose when they are back with these last epochs and log ends.
-fn proposed(lab: &Lab, back: &[(i32, i32, i64)], has_waited: bool) -> Vec<Partition> {
+pub(super) fn proposed(lab: &Lab, back: &[(i32, i32, i64)], has_waited: bool) -> Vec<Partition> {
     let Partition { leader, leader_epoch, .. } = lab.partition("t", 0);
     assert_eq!(leader, None);
     let end = |&(id, epoch, end)| {

@@ -264,6 +264,7 @@ impl SharesWorld {
                 let state = LeaderState::new(state, pages, |_| end);
                 let window = &mut tenure.state.insert(state).window;
                 window.set_rules(self.rules);
+                window.allow_stored_locks(self.may_store_locks);
                 window.inherit_locks(self.now.monotonic_ms);
                 if !knows_locks {
                     window.await_unknown_locks(log.end(), &self.limits);

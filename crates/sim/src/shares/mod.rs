@@ -79,6 +79,8 @@ struct SharesWorld {
     limits: Limits,
     rules: QueueRules,
     compacts: bool,
+    /// Otherwise the stored state is that of an early release.
+    may_store_locks: bool,
     /// Its index counts the entries of both logs.
     frame: Frame,
     /// Commands on their way to `share`, in no order.
@@ -115,6 +117,7 @@ impl SharesWorld {
             limits,
             rules: queue::rules(seed),
             compacts: Random::new(seed, 58).per_mille(400),
+            may_store_locks: !seed.is_multiple_of(3),
             frame: Frame::new(now, Settings::default()),
             on_the_way: Vec::new(),
             states: ShareStates::default(),

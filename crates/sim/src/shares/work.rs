@@ -58,7 +58,8 @@ impl SharesWorld {
     pub(super) fn forward(&mut self, member: &str, delivery: &mut Delivery) {
         let (partition, start) =
             (self.tenures[delivery.tenure].partition, self.tenures[delivery.tenure].start);
-        if self.is_locked(delivery)
+        if self.may_store_locks
+            && self.is_locked(delivery)
             && let Some(at) = self.current_tenure(partition)
             && at != delivery.tenure
             && self.tenures[at].start == start

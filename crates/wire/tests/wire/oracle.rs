@@ -112,6 +112,10 @@ fn compare(
                 let printed = match oracle {
                     // The oracle keeps a field of version 0, which Kafka has withdrawn.
                     OracleKey::ShareFetch => cut_field(&theirs.0, "partition_max_bytes"),
+                    // Kafka has renamed the field, which changes no byte.
+                    OracleKey::TxnOffsetCommit => {
+                        theirs.0.replace("generation_id_or_member_epoch", "generation_id")
+                    }
                     _ => theirs.0,
                 };
                 assert_eq!(known_facts(&ours.0, api, known.max, &own), facts(&printed), "{what}");

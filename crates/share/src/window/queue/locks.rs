@@ -18,6 +18,7 @@ const REWRITE_MS: u64 = 500;
 /// Times are on the monotonic clock.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Locking {
+    is_stored: bool,
     pub now_ms: u64,
     rewritten_ms: u64,
     /// Until then members may hold records of which this leader does not know.
@@ -25,9 +26,17 @@ pub(super) struct Locking {
 }
 
 impl Window {
+    /// A leader calls it after [`Self::set_rules`]. Without it, the stored state is that of releases up to 0.9.0, which a
+    /// later leader must still take over.
+    pub fn allow_stored_locks(&mut self, is_allowed: bool) {
+        let Some(queue) = &mut self.queue else { return };
+        let is_stored = is_allowed && queue.rules.is_ordered;
+        self.version += u64::from(std::mem::replace(&mut queue.locking.is_stored, is_stored) != is_stored);
+    }
+
     /// Whether locks and their renewals must be stored before a member learns of them.
     pub fn stores_locks(&self) -> bool {
-        self.queue.as_ref().is_some_and(|it| it.rules.is_ordered)
+        self.queue.as_ref().is_some_and(|it| it.locking.is_stored)
     }
 
     /// Begins to count the time of the stored locks. A new leader calls it once, after [`Self::set_rules`].

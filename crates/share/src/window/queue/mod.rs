@@ -177,8 +177,6 @@ impl Window {
             queue.keys = Keys::default();
             self.unblock(self.start..self.end());
         }
-        // Only an ordered group stores its locks.
-        self.version += u64::from(before.is_ordered != rules.is_ordered);
         if rules.pause_ms == 0 {
             self.resume(i64::MAX, i64::MAX);
         }
