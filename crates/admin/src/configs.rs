@@ -48,9 +48,7 @@ pub struct Entry {
 /// One of the places that define a configuration.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Synonym {
-    /// Its name there.
     pub name: String,
-    /// Its value there.
     pub value: Option<String>,
     /// The place.
     pub source: Source,

@@ -27,7 +27,6 @@ pub struct TopicDescription {
     pub name: String,
     /// Id; zero if the broker reports none.
     pub id: Uuid,
-    /// Whether it is an internal topic.
     pub internal: bool,
     /// Ascending.
     pub partitions: Vec<PartitionDescription>,
@@ -35,7 +34,6 @@ pub struct TopicDescription {
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PartitionDescription {
-    /// Number.
     pub index: i32,
     /// Leader, if there is one.
     pub leader: Option<i32>,

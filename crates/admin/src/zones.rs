@@ -92,7 +92,6 @@ impl<'a> Zones<'a> {
         Self { found, answer, racks: nodes.filter_map(|(id, rack)| Some((*id, rack.as_deref()?))).collect() }
     }
 
-    /// The names of all zones.
     pub fn names(&self) -> BTreeSet<&'a str> {
         self.racks.values().copied().collect()
     }

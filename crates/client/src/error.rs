@@ -14,7 +14,6 @@ pub enum Error {
     BadAddress {
         /// As given.
         address: String,
-        /// What is wrong with it.
         reason: &'static str,
     },
     /// No connection could be opened.

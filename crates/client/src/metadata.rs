@@ -25,7 +25,6 @@ pub struct Broker {
 /// One partition of a topic.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Partition {
-    /// Its number.
     pub index: i32,
     /// Id of the leader; `None` while there is none.
     pub leader: Option<i32>,

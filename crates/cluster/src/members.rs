@@ -196,11 +196,7 @@ pub enum MembersError {
     Refused(String),
     /// No leader made the change in time; it may still take effect.
     #[error("the leader of {group} did not answer in time: {last}")]
-    TimedOut {
-        group: String,
-        /// The last error.
-        last: String,
-    },
+    TimedOut { group: String, last: String },
 }
 
 impl Members {

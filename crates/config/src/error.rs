@@ -63,7 +63,6 @@ pub enum StartError {
         file: String,
         /// Line number, from 1.
         line: usize,
-        /// What is wrong with it.
         reason: String,
     },
     /// `--set` without `=`.
@@ -80,9 +79,5 @@ pub enum StartError {
     },
     /// The first user of the cluster cannot be read. The value is a secret.
     #[error("{variable}: {reason}")]
-    FirstUser {
-        variable: &'static str,
-        /// What is wrong.
-        reason: String,
-    },
+    FirstUser { variable: &'static str, reason: String },
 }

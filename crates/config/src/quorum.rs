@@ -42,7 +42,6 @@ impl Quorum {
         self.voters.iter().any(|voter| voter.id != node_id) || !self.bootstrap_servers.is_empty()
     }
 
-    /// The voter with this id.
     pub fn voter(&self, id: i32) -> Option<&Voter> {
         self.voters.iter().find(|voter| voter.id == id)
     }

@@ -69,7 +69,6 @@ fn store_of_plug_in(settings: &Overrides) -> Result<String, Invalid> {
 /// Limits by age and by size; a negative one is none.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct AgeAndSize {
-    /// Milliseconds.
     pub ms: i64,
     pub bytes: i64,
 }

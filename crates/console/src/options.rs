@@ -110,6 +110,5 @@ pub struct MemberFacts {
     pub client: String,
     /// The client's address.
     pub host: String,
-    /// Its partitions.
     pub assignment: Vec<TopicPartition>,
 }

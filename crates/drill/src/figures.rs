@@ -16,7 +16,6 @@ const BAR: Micros = 10_000;
 /// How long a partition was unavailable.
 #[derive(Debug, Serialize)]
 pub struct PartitionOutage {
-    /// Its number.
     pub index: i32,
     /// Whether the victim led it; a dead follower holds up acknowledgements too, until it is out of the ISR.
     pub led_by_victim: bool,

@@ -17,7 +17,6 @@ use crate::recorder::Recorder;
 pub struct FaultInjector<'a, 'b> {
     /// Describes the fault.
     pub plan: &'a Plan,
-    /// The cluster under test.
     pub under_test: &'a mut ClusterUnderTest<'b>,
     /// Records each action and its time.
     pub recorder: &'a Recorder,

@@ -27,7 +27,6 @@ pub struct ImportCommand(stored::ImportCommand);
 pub struct ImportedPartition<'a> {
     pub topic_id: TopicId,
     pub topic: &'a str,
-    /// Its number.
     pub partition: i32,
 }
 

@@ -195,7 +195,6 @@ pub struct EndOffset {
 /// The last read: it is over when the consumer's position has reached the end offset.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Driven {
-    /// When.
     pub at: Micros,
     /// The consumer. It began at the log start offset and read without interruption.
     pub consumer: u32,
@@ -208,7 +207,6 @@ pub struct Driven {
 /// Something was done to the cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Fault {
-    /// When.
     pub at: Micros,
     /// What, for people.
     pub what: String,

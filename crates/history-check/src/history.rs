@@ -14,7 +14,6 @@ pub struct History {
 pub struct NotAHistory {
     /// Counted from one.
     pub line: usize,
-    /// What is wrong with it.
     reason: serde_json::Error,
 }
 

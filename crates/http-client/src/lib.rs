@@ -83,7 +83,6 @@ pub enum FetchError {
     Redirect {
         /// The next address, without its query.
         to: String,
-        /// What is wrong.
         reason: String,
     },
     /// The way through a proxy is closed.
@@ -91,7 +90,6 @@ pub enum FetchError {
     Proxy {
         /// The property or variable that names the proxy.
         proxy: String,
-        /// What is wrong.
         reason: String,
     },
 }

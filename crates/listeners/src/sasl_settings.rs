@@ -48,7 +48,6 @@ pub enum SaslError {
     Jaas {
         /// Name of the setting or the file.
         from: String,
-        /// What is wrong.
         source: Box<dyn std::error::Error + Send + Sync>,
     },
     /// Tokens cannot be checked.

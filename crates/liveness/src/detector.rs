@@ -125,7 +125,6 @@ pub enum PeerState {
     Unknown,
     /// A heartbeat was received within its session.
     Alive,
-    /// It is dead.
     Dead(Cause),
 }
 

@@ -59,7 +59,6 @@ pub struct HeartbeatBody {
     pub wants: Wants,
     /// How long its disk has finished no write, in milliseconds; zero below its `milena.disk.stall.timeout.ms`.
     pub disk_still_ms: u32,
-    /// Whether its disk is full.
     pub disk_full: bool,
 }
 
@@ -69,7 +68,6 @@ pub enum Wants {
     /// To be fenced: it is not ready.
     #[default]
     Fenced,
-    /// To be unfenced.
     Unfenced,
     /// To be relieved of its partitions, because it is shutting down.
     Shutdown,

@@ -35,7 +35,6 @@ pub struct PeerHealth {
     pub state: PeerState,
     /// Whether there was a sign of its death and no heartbeat since; that may not be enough for a verdict.
     pub doubted: bool,
-    /// The deaths that it has reported to this node.
     pub sightings: BTreeMap<NodeId, DeathReport>,
 }
 

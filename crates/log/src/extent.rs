@@ -17,7 +17,6 @@ pub struct Extent {
     pub last_epoch: LeaderEpoch,
     /// Base offset of the last segment.
     pub last_segment: Offset,
-    /// Bytes in that segment.
     pub last_segment_bytes: u64,
 }
 

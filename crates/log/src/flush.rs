@@ -50,7 +50,6 @@ pub(crate) struct Tail {
     pub end: Offset,
     /// The base offset of the active segment.
     pub segment: Offset,
-    /// Its size.
     pub bytes: u64,
     /// The entries in its index of aborted transactions.
     pub aborted: usize,

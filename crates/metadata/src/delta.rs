@@ -32,7 +32,6 @@ pub struct Delta {
 pub struct PartitionChanged {
     pub name: Arc<str>,
     pub topic: Uuid,
-    /// Its number.
     pub index: i32,
     /// Its record before; none if it is new.
     pub before: Option<Arc<Partition>>,

@@ -113,7 +113,6 @@ impl Image {
         self.brokers.values()
     }
 
-    /// The broker with this id.
     pub fn broker(&self, id: BrokerId) -> Option<&Arc<Broker>> {
         self.brokers.get(&id)
     }
@@ -152,12 +151,10 @@ impl Image {
         self.names.len()
     }
 
-    /// The topic with this name.
     pub fn topic(&self, name: &str) -> Option<&Topic> {
         self.topic_by_id(*self.names.get(name)?)
     }
 
-    /// The topic with this id.
     pub fn topic_by_id(&self, id: Uuid) -> Option<&Topic> {
         self.stored_topic(id).filter(|_| !self.deletions.contains_key(&id))
     }
@@ -242,7 +239,6 @@ impl Image {
         &self.quotas
     }
 
-    /// The delegation token with this id.
     pub fn delegation_token(&self, id: &str) -> Option<&Arc<DelegationToken>> {
         self.delegation_tokens.get(id)
     }

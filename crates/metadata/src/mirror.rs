@@ -98,7 +98,6 @@ pub enum MirrorFault {
 /// may still hold its folders.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct MirroredTopic {
-    /// Its id here.
     pub id: Uuid,
     /// Its name on both sides.
     pub name: String,

@@ -222,7 +222,6 @@ impl Refusal {
     /// The error code a client gets.
     pub fn code(&self) -> ErrorCode {
         match self {
-            // This enum is released and cannot get a variant for budgets.
             Self::InvalidConfig(Invalid::Conflict(text)) if Budget::of_message(text).is_some() => {
                 ErrorCode::PolicyViolation
             }

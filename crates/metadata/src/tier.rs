@@ -138,12 +138,10 @@ impl Tiers {
         self.folders.values()
     }
 
-    /// The deleted folders.
     pub fn deleted(&self) -> impl Iterator<Item = (&TierFolder, &DeletedTier)> {
         self.folders().filter_map(|folder| Some((&**folder, folder.deleted.as_ref()?)))
     }
 
-    /// The folder of a topic.
     pub fn folder_of(&self, topic: Uuid) -> Option<Uuid> {
         self.of_topics.get(&topic).copied()
     }
@@ -153,7 +151,6 @@ impl Tiers {
         self.pointers.get(&(self.folder_of(topic)?, index))
     }
 
-    /// The pointers of a folder.
     pub fn pointers_in(&self, folder: Uuid) -> impl Iterator<Item = &Arc<TierPointer>> {
         self.pointers.range((folder, 0)..=(folder, i32::MAX)).map(|(_, pointer)| pointer)
     }

@@ -17,7 +17,6 @@ const SHORTEST_NOTE_INTERVAL_MS: i64 = 10_000;
 #[derive(Debug, Clone, Copy)]
 pub struct MirrorLeader<'a> {
     pub mirror: &'a Mirror,
-    /// Its number.
     pub index: i32,
     /// What the metadata has about it.
     pub notes: &'a MirroredPartition,

@@ -88,7 +88,6 @@ impl ReplicaState {
         (self.role() == Role::Leader && self.high_watermark < self.log_end).then_some(self.watermark_moved_at)
     }
 
-    /// Whether a change of the ISR is pending.
     pub fn is_isr_change_pending(&self) -> bool {
         self.pending.is_some()
     }

@@ -128,7 +128,6 @@ pub enum EpochRefusal {
     /// FENCED_LEADER_EPOCH: the sender's metadata is outdated.
     #[error("leader epoch {got} is older than {current}")]
     Fenced {
-        /// Current epoch.
         current: i32,
         /// Epoch in the request.
         got: i32,
@@ -136,7 +135,6 @@ pub enum EpochRefusal {
     /// UNKNOWN_LEADER_EPOCH: the sender has newer metadata than this broker; it retries.
     #[error("leader epoch {got} is newer than {current}")]
     Unknown {
-        /// Current epoch.
         current: i32,
         /// Epoch in the request.
         got: i32,

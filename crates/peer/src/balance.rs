@@ -1,10 +1,8 @@
 //! Both sides of `proto/balance.proto`. The calls have their own connection, because samples can be large.
 
 use std::sync::Arc;
-use std::time::Duration;
 
-use futures_util::future::BoxFuture;
-use milena_quorum::{NodeId, Unreachable};
+use milena_quorum::Unreachable;
 use tonic::transport::Channel;
 use tonic::{Request, Response, Status, async_trait};
 
@@ -15,7 +13,8 @@ pub use crate::generated::balance::{
     ReportRequest, ReportResponse, SampleRequest, SampleResponse, SampledReplica,
 };
 use crate::identity::Identity;
-use crate::network::{Call, Peers, Purpose};
+use crate::network::Call;
+use crate::network::calls;
 
 /// A node that answers the balancer's calls.
 #[async_trait]
@@ -54,34 +53,11 @@ impl Balance for Service {
     }
 }
 
-impl Peers {
+calls! {
     /// Asks the broker `to` for its load.
-    pub fn sample(
-        &self,
-        to: NodeId,
-        request: SampleRequest,
-        max_wait: Duration,
-    ) -> BoxFuture<'_, Result<SampleResponse, Unreachable>> {
-        Box::pin(async move {
-            let call = self.call(to, Purpose::Balance);
-            let request = call.request(request);
-            call.within(max_wait, client(&call)?.sample(request)).await
-        })
-    }
-
+    sample(SampleRequest) -> SampleResponse = client.sample on Balance;
     /// Asks the controller `to` for the balancer's report.
-    pub fn balance_report(
-        &self,
-        to: NodeId,
-        request: ReportRequest,
-        max_wait: Duration,
-    ) -> BoxFuture<'_, Result<ReportResponse, Unreachable>> {
-        Box::pin(async move {
-            let call = self.call(to, Purpose::Balance);
-            let request = call.request(request);
-            call.within(max_wait, client(&call)?.report(request)).await
-        })
-    }
+    balance_report(ReportRequest) -> ReportResponse = client.report on Balance;
 }
 
 fn client(call: &Call) -> Result<BalanceClient<Channel>, Unreachable> {

@@ -9,6 +9,7 @@ use crate::generated::control::{
     StopResponse,
 };
 use crate::line::reason;
+use crate::network::calls;
 use crate::network::{Call, Peers, Purpose};
 use crate::purpose::Connector;
 use crate::security::PeerSecurity;
@@ -96,50 +97,23 @@ impl PeerSecurity {
     }
 }
 
-impl Peers {
+calls! {
     /// Proposes a command to a group that `to` leads. After an [`Unreachable`] the command may or may not have taken
     /// effect.
-    pub fn propose(
-        &self,
-        to: NodeId,
-        request: ProposeRequest,
-        max_wait: Duration,
-    ) -> BoxFuture<'_, Result<ProposeResponse, Unreachable>> {
-        Box::pin(async move {
-            let call = self.call(to, Purpose::Control);
-            let request = call.request(request);
-            call.within(max_wait, client(&call)?.propose(request)).await
-        })
-    }
-
+    propose(ProposeRequest) -> ProposeResponse = client.propose on Control;
     /// Asks the leader of a group for the index that a linearizable read must wait for.
-    pub fn read_index(
-        &self,
-        to: NodeId,
-        request: ReadIndexRequest,
-        max_wait: Duration,
-    ) -> BoxFuture<'_, Result<ReadIndexResponse, Unreachable>> {
-        Box::pin(async move {
-            let call = self.call(to, Purpose::Control);
-            let request = call.request(request);
-            call.within(max_wait, client(&call)?.read_index(request)).await
-        })
-    }
-
+    read_index(ReadIndexRequest) -> ReadIndexResponse = client.read_index on Control;
     /// Asks a node for its information about a group.
-    pub fn status(
-        &self,
-        to: NodeId,
-        request: StatusRequest,
-        max_wait: Duration,
-    ) -> BoxFuture<'_, Result<StatusResponse, Unreachable>> {
-        Box::pin(async move {
-            let call = self.call(to, Purpose::Control);
-            let request = call.request(request);
-            call.within(max_wait, client(&call)?.status(request)).await
-        })
-    }
+    status(StatusRequest) -> StatusResponse = client.status on Control;
+    /// Asks the controller whether this node may stop.
+    request_stop(StopRequest) -> StopResponse = client.request_stop on Control;
+    /// Asks the leader of a group to readmit a voter that has lost its log.
+    readmit(ReadmitRequest) -> ReadmitResponse = client.readmit on Control;
+    /// Asks the leader of a group to change its members.
+    change_members(ChangeMembersRequest) -> ChangeMembersResponse = client.change_members on Control;
+}
 
+impl Peers {
     /// Sends messages to a node and back, on a new connection. Each has a size and a time limit. Returns their round trips,
     /// up to the first one that fails.
     pub fn echo<const N: usize>(
@@ -159,48 +133,6 @@ impl Peers {
                 *time = Some(began.elapsed());
             }
             times
-        })
-    }
-
-    /// Asks the controller whether this node may stop.
-    pub fn request_stop(
-        &self,
-        to: NodeId,
-        request: StopRequest,
-        max_wait: Duration,
-    ) -> BoxFuture<'_, Result<StopResponse, Unreachable>> {
-        Box::pin(async move {
-            let call = self.call(to, Purpose::Control);
-            let request = call.request(request);
-            call.within(max_wait, client(&call)?.request_stop(request)).await
-        })
-    }
-
-    /// Asks the leader of a group to readmit a voter that has lost its log.
-    pub fn readmit(
-        &self,
-        to: NodeId,
-        request: ReadmitRequest,
-        max_wait: Duration,
-    ) -> BoxFuture<'_, Result<ReadmitResponse, Unreachable>> {
-        Box::pin(async move {
-            let call = self.call(to, Purpose::Control);
-            let request = call.request(request);
-            call.within(max_wait, client(&call)?.readmit(request)).await
-        })
-    }
-
-    /// Asks the leader of a group to change its members.
-    pub fn change_members(
-        &self,
-        to: NodeId,
-        request: ChangeMembersRequest,
-        max_wait: Duration,
-    ) -> BoxFuture<'_, Result<ChangeMembersResponse, Unreachable>> {
-        Box::pin(async move {
-            let call = self.call(to, Purpose::Control);
-            let request = call.request(request);
-            call.within(max_wait, client(&call)?.change_members(request)).await
         })
     }
 }

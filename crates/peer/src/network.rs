@@ -220,6 +220,29 @@ impl Call {
     }
 }
 
+/// Defines methods of [`Peers`] that send a request to the node `to`, and wait at most `max_wait` for the response. After
+/// `=` follow the function that makes the gRPC client, its method, and the [`Purpose`] of the connection.
+macro_rules! calls {
+    ($($(#[$doc:meta])* $name:ident($request:ty) -> $response:ty = $client:ident.$method:ident on $purpose:ident;)+) => {
+        impl $crate::Peers {$(
+            $(#[$doc])*
+            pub fn $name(
+                &self,
+                to: milena_quorum::NodeId,
+                request: $request,
+                max_wait: std::time::Duration,
+            ) -> futures_util::future::BoxFuture<'_, Result<$response, milena_quorum::Unreachable>> {
+                Box::pin(async move {
+                    let call = self.call(to, $crate::network::Purpose::$purpose);
+                    let request = call.request(request);
+                    call.within(max_wait, $client(&call)?.$method(request)).await
+                })
+            }
+        )+}
+    };
+}
+pub(crate) use calls;
+
 /// A stream of a named type: with the boxed one, the compiler cannot prove that the call's future is `Send`.
 struct Outgoing<T>(BoxStream<'static, T>);
 

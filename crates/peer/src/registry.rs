@@ -1,10 +1,9 @@
 //! Both sides of `proto/registry.proto`. The calls share the balancer's connection, because schemas can be large.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use milena_quorum::{NodeId, Unreachable};
+use milena_quorum::Unreachable;
 use tonic::{Request, Response, Status, async_trait};
 
 use crate::MAX_MESSAGE;
@@ -12,7 +11,7 @@ use crate::generated::registry::schemas_client::SchemasClient;
 use crate::generated::registry::schemas_server::{Schemas, SchemasServer};
 pub use crate::generated::registry::{ChangeRequest, ChangeResponse};
 use crate::identity::Identity;
-use crate::network::{Peers, Purpose};
+use crate::network::{Call, calls};
 use crate::routes::Routes;
 
 /// Changes the registry, if this node leads its Raft group.
@@ -35,18 +34,11 @@ impl Routes {
     }
 }
 
-impl Peers {
+calls! {
     /// Passes a change to the leader `to`. After an [`Unreachable`] it may or may not take effect.
-    pub fn change_schemas(
-        &self,
-        to: NodeId,
-        request: ChangeRequest,
-        max_wait: Duration,
-    ) -> BoxFuture<'_, Result<ChangeResponse, Unreachable>> {
-        Box::pin(async move {
-            let call = self.call(to, Purpose::Balance);
-            let mut client = SchemasClient::new(call.channel()?).max_decoding_message_size(MAX_MESSAGE);
-            call.within(max_wait, client.change(call.request(request))).await
-        })
-    }
+    change_schemas(ChangeRequest) -> ChangeResponse = client.change on Balance;
+}
+
+fn client(call: &Call) -> Result<SchemasClient<tonic::transport::Channel>, Unreachable> {
+    Ok(SchemasClient::new(call.channel()?).max_decoding_message_size(MAX_MESSAGE))
 }

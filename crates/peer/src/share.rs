@@ -20,6 +20,7 @@ pub use crate::generated::share::{
     StoreRequest, StoreResponse, Waiting,
 };
 use crate::identity::Identity;
+use crate::network::calls;
 use crate::network::{Call, Peers, Purpose};
 
 /// A node that may lead the Raft group `share`.
@@ -95,6 +96,15 @@ impl SharePartitions for Service<dyn Leading> {
     }
 }
 
+calls! {
+    /// Asks the leader `to` of partitions about a share group.
+    inspect_shares(InspectRequest) -> InspectResponse = client.inspect on Shares;
+    /// Passes acknowledgements to the leader `to`. After an [`Unreachable`] they may or may not count.
+    acknowledge_shares(AcknowledgeRequest) -> AcknowledgeResponse = client.acknowledge on Shares;
+    /// Sends a batch to the leader `to` of a dead letter queue. After an [`Unreachable`] it may or may not be written.
+    append_dead_letters(AppendDeadLettersRequest) -> AppendDeadLettersResponse = client.append_dead_letters on Shares;
+}
+
 impl Peers {
     /// Proposes a command to the leader `to` of the Raft group `share`. After an [`Unreachable`] it may or may not take
     /// effect.
@@ -110,48 +120,6 @@ impl Peers {
             // The answer has the state of each share partition that is taken over.
             let mut client = ShareStateClient::new(call.channel()?).max_decoding_message_size(usize::MAX);
             call.within(max_wait, client.store(request)).await
-        })
-    }
-
-    /// Asks the leader `to` of partitions about a share group.
-    pub fn inspect_shares(
-        &self,
-        to: NodeId,
-        request: InspectRequest,
-        max_wait: Duration,
-    ) -> BoxFuture<'_, Result<InspectResponse, Unreachable>> {
-        Box::pin(async move {
-            let call = self.call(to, Purpose::Shares);
-            let request = call.request(request);
-            call.within(max_wait, client(&call)?.inspect(request)).await
-        })
-    }
-
-    /// Passes acknowledgements to the leader `to`. After an [`Unreachable`] they may or may not count.
-    pub fn acknowledge_shares(
-        &self,
-        to: NodeId,
-        request: AcknowledgeRequest,
-        max_wait: Duration,
-    ) -> BoxFuture<'_, Result<AcknowledgeResponse, Unreachable>> {
-        Box::pin(async move {
-            let call = self.call(to, Purpose::Shares);
-            let request = call.request(request);
-            call.within(max_wait, client(&call)?.acknowledge(request)).await
-        })
-    }
-
-    /// Sends a batch to the leader `to` of a dead letter queue. After an [`Unreachable`] it may or may not be written.
-    pub fn append_dead_letters(
-        &self,
-        to: NodeId,
-        request: AppendDeadLettersRequest,
-        max_wait: Duration,
-    ) -> BoxFuture<'_, Result<AppendDeadLettersResponse, Unreachable>> {
-        Box::pin(async move {
-            let call = self.call(to, Purpose::Shares);
-            let request = call.request(request);
-            call.within(max_wait, client(&call)?.append_dead_letters(request)).await
         })
     }
 }

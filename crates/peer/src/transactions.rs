@@ -4,10 +4,8 @@
 //! The broker makes the decisions.
 
 use std::sync::Arc;
-use std::time::Duration;
 
-use futures_util::future::BoxFuture;
-use milena_quorum::{NodeId, Unreachable};
+use milena_quorum::Unreachable;
 use tonic::transport::Channel;
 use tonic::{Request, Response, Status, async_trait};
 
@@ -15,7 +13,8 @@ use crate::MAX_MESSAGE;
 use crate::generated::transactions::transactions_client::TransactionsClient;
 use crate::generated::transactions::transactions_server::{Transactions, TransactionsServer};
 use crate::identity::Identity;
-use crate::network::{Call, Peers, Purpose};
+use crate::network::Call;
+use crate::network::calls;
 
 /// The messages of the service.
 pub mod message {
@@ -69,35 +68,12 @@ impl Transactions for Service {
     }
 }
 
-impl Peers {
+calls! {
     /// Asks `to` to write markers. After an [`Unreachable`] they may or may not be written; they are sent again.
-    pub fn write_markers(
-        &self,
-        to: NodeId,
-        request: WriteMarkersRequest,
-        max_wait: Duration,
-    ) -> BoxFuture<'_, Result<WriteMarkersResponse, Unreachable>> {
-        Box::pin(async move {
-            let call = self.call(to, Purpose::Transactions);
-            let request = call.request(request);
-            call.within(max_wait, client(&call)?.write_markers(request)).await
-        })
-    }
-
+    write_markers(WriteMarkersRequest) -> WriteMarkersResponse = client.write_markers on Transactions;
     /// Asks the coordinator `to` to add partitions to a transaction. After an [`Unreachable`] they may or may not be
     /// added; adding them again is harmless.
-    pub fn enlist(
-        &self,
-        to: NodeId,
-        request: EnlistRequest,
-        max_wait: Duration,
-    ) -> BoxFuture<'_, Result<EnlistResponse, Unreachable>> {
-        Box::pin(async move {
-            let call = self.call(to, Purpose::Transactions);
-            let request = call.request(request);
-            call.within(max_wait, client(&call)?.enlist(request)).await
-        })
-    }
+    enlist(EnlistRequest) -> EnlistResponse = client.enlist on Transactions;
 }
 
 fn client(call: &Call) -> Result<TransactionsClient<Channel>, Unreachable> {

@@ -64,7 +64,6 @@ pub(crate) trait DiskFile: Send + Sync {
     fn sync(&self) -> io::Result<()>;
     /// Cuts or extends the file.
     fn set_len(&self, len: u64) -> io::Result<()>;
-    /// The file's length.
     fn len(&self) -> io::Result<u64>;
 }
 

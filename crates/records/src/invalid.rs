@@ -128,7 +128,6 @@ pub enum BatchFault {
     Records {
         /// Place in the batch, from 0, at which reading stopped.
         index: i32,
-        /// What was wrong there.
         error: RecordsError,
     },
 }

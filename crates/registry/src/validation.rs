@@ -13,7 +13,6 @@ use crate::{ParsedSchemas, Registry, Version, subject};
 /// The records of a batch that break the rules of their topic. A newer state may have the schemas that they name.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Violations {
-    /// Their number.
     pub count: u64,
     /// Of the first ones, the index in the batch and the reason.
     pub records: Vec<(i32, String)>,

@@ -393,7 +393,6 @@ impl Partitions {
         map.topics.get_mut(&id)?.get_mut(at)?.take()
     }
 
-    /// The partitions of one topic.
     pub fn of_topic(&self, id: Uuid) -> Vec<Arc<Replica>> {
         let map = self.map.read().unwrap();
         map.topics.get(&id).into_iter().flatten().flatten().cloned().collect()

@@ -30,7 +30,6 @@ pub enum SourceResponse {
     Batches {
         /// As the source stores them.
         bytes: Bytes,
-        /// The source's log start offset.
         log_start: Offset,
     },
     /// The position's epoch ends here in the source's log.

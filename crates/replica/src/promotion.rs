@@ -17,7 +17,6 @@ pub struct AbortedCopy {
     pub producer_id: ProducerId,
     /// Offset of its first record in this partition.
     pub first_offset: Offset,
-    /// Offset of its last one.
     pub last_offset: Offset,
 }
 

@@ -123,7 +123,6 @@ impl Replica {
         self.producers.len()
     }
 
-    /// Whether this replica is the leader.
     pub fn is_leader(&self) -> bool {
         self.state.role() == Role::Leader
     }

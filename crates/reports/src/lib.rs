@@ -305,7 +305,7 @@ pub struct HostReport {
     pub certificate_seconds: BTreeMap<String, i64>,
     /// Whether the port for other nodes lets everyone in, although the listeners are configured to protect it.
     pub node_port_open: bool,
-    /// What a stop of the broker would do now. Release 0.5.0 does not tell.
+    /// What a stop of the broker would do now.
     pub stop: Option<StopReport>,
     /// The data directories.
     pub dirs: Vec<DirReport>,
@@ -315,7 +315,7 @@ pub struct HostReport {
     pub stuck_keys: Vec<StuckKey>,
     /// Some of those that keep records beyond their retention for one.
     pub kept_logs: Vec<KeptLog>,
-    /// What its scrubber knows. Releases up to 0.9.0 have none.
+    /// What its scrubber knows.
     pub scrub: Option<verification::ScrubReport>,
     /// Pairs of running nodes of which the first does not reach the second.
     pub broken_links: Vec<[i32; 2]>,

@@ -52,7 +52,6 @@ pub enum MergeRequest {
 /// A partition of a namesake that refuses writes.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HeldPartition {
-    /// Its number.
     pub index: i32,
     /// The hold ends with this epoch.
     pub leader_epoch: i32,

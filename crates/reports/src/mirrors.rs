@@ -179,7 +179,6 @@ pub struct Supervision {
     pub groups_on_both_sides: Vec<String>,
     /// What is not copied, each with the reason.
     pub left_out: Vec<String>,
-    /// What a promotion waits for.
     pub promotion_waits_for: Option<String>,
     /// What the source deleted longer ago than this is not needed at the stored offsets.
     pub deletions_age_seconds: Option<f64>,
@@ -218,7 +217,6 @@ pub struct TopicStatus {
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct PartitionStatus {
-    /// Its number.
     pub index: i32,
     /// First and last offset of the records that the source deleted before they were copied.
     pub lost: Vec<[i64; 2]>,
@@ -247,14 +245,11 @@ pub struct MirrorProgress {
 #[serde(default)]
 pub struct PartitionProgress {
     pub topic: String,
-    /// Its number.
     pub index: i32,
     pub leader_epoch: i32,
     /// Whether it accepts producers.
     pub is_promoted: bool,
-    /// The high watermark here.
     pub high_watermark: i64,
-    /// The last stable offset here.
     pub last_stable_offset: i64,
     /// The source's high watermark in its last answer to this leader; `None` if there was none.
     pub source_end: Option<i64>,

@@ -22,7 +22,6 @@ pub struct StorageReport {
     pub offsets_after_end: Vec<(String, String)>,
     /// The lines that the broker's own log has lost since the start; zero if it has lost none in the last hour.
     pub dropped_log_lines: u64,
-    /// Releases up to 0.11.0 do not tell.
     pub progress: crate::progress::ProgressReport,
 }
 

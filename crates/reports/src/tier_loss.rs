@@ -1,4 +1,4 @@
-//! The records that a store has lost, for `milena tier take-over`. Releases up to 0.10.0 do not know these requests.
+//! The records that a store has lost, for `milena tier take-over`.
 
 use std::ops::Range;
 

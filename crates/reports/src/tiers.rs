@@ -94,7 +94,6 @@ pub struct TierReport {
 pub struct TopicTier {
     /// `tiered` or `backup`; `read-only` or `mirrored` if nothing is uploaded; empty without a replica on this broker.
     pub mode: String,
-    /// All partitions of the topic.
     pub partitions: usize,
     /// Those that the following figures are of.
     pub led: usize,
@@ -181,7 +180,6 @@ pub struct Verified {
 #[serde(default)]
 pub struct RestoredPartition {
     pub topic: String,
-    /// Its number.
     pub index: i32,
     /// Its first offset.
     pub start: i64,

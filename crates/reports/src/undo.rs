@@ -90,7 +90,6 @@ pub struct KeptChange {
     pub change: String,
     /// Whether it is probably the first commit of a consumer, and no mistake.
     pub is_progress: bool,
-    /// Whether the group was a share group.
     pub is_share_group: bool,
     /// The offsets before.
     pub offsets: Vec<KeptOffset>,

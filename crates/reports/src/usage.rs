@@ -110,7 +110,6 @@ pub struct ExcessReport {
 #[serde(default)]
 pub struct TopicSize {
     pub topic: String,
-    /// Their size.
     pub bytes: u64,
     /// Their growth.
     pub grown_bytes: i64,

@@ -76,7 +76,6 @@ impl RecordPart {
 /// A key or value that names its schema.
 #[derive(Debug, Clone, Copy)]
 pub struct Framed<'a> {
-    /// The schema.
     pub id: SchemaId,
     after_id: &'a [u8],
     /// The payload, if the id is in a header.

@@ -32,7 +32,6 @@ pub struct DelegationToken {
 }
 
 impl DelegationToken {
-    /// Whether it has expired.
     pub fn has_expired(&self, now_ms: i64) -> bool {
         self.expires_ms.min(self.ends_ms) < now_ms
     }

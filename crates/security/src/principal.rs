@@ -34,7 +34,6 @@ impl Principal {
     /// The principal that stands in an ACL for all clients that have a group.
     pub(crate) const ANY_GROUP: &'static str = "Group:*";
 
-    /// The user with this name.
     pub fn user(name: &str) -> Self {
         Self(format!("User:{name}").into(), Groups::default())
     }

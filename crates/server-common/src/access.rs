@@ -156,7 +156,6 @@ impl Access {
         name.map(Into::into)
     }
 
-    /// Whether there is a topic of this name.
     pub fn has_topic(&self, name: &str) -> bool {
         self.view.image().topic(name).is_some()
     }

@@ -59,7 +59,6 @@ struct QueuePosition {
 }
 
 impl Sessions {
-    /// The number of sessions.
     pub fn count(&self) -> usize {
         self.sessions.len()
     }

@@ -53,7 +53,6 @@ pub struct Schedule {
     deleted_to_ms: i64,
     /// How far the log was cleaned when its size was last compared with the tier's.
     compared_at: Offset,
-    /// When that was.
     compared_ms: i64,
     /// See [`Schedule::suspect_loss`].
     suspects_loss: bool,

@@ -44,7 +44,6 @@ impl Certificate {
         })
     }
 
-    /// Whether the certificate is valid at this time.
     pub fn is_valid_at(&self, now: SystemTime) -> bool {
         (self.begins..=self.expires).contains(&now)
     }

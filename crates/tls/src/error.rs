@@ -15,7 +15,6 @@ pub struct Error {
     pub setting: String,
     /// The file that it names.
     pub file: Option<PathBuf>,
-    /// What is wrong.
     pub problem: Problem,
 }
 

@@ -116,7 +116,6 @@ impl Plan {
         self.rows.extend(other.rows);
     }
 
-    /// The phrases with this verdict.
     pub fn phrases(&self, verdict: TransferOutcome) -> Vec<String> {
         self.rows.iter().filter(|it| it.verdict == verdict).map(|it| it.what.clone()).collect()
     }

@@ -7,9 +7,7 @@ use milena_records::{Record, TimestampType};
 /// A record that was read, borrowed from its batch, and where it was.
 #[derive(Debug, Clone, Copy)]
 pub struct Consumed<'a> {
-    /// Topic it is in.
     pub topic: &'a str,
-    /// Partition it is in.
     pub partition: i32,
     /// Leader epoch of its batch.
     pub leader_epoch: i32,

@@ -39,9 +39,7 @@ pub struct StreamThread {
     pub process_id: String,
     /// Where the instance answers interactive queries, as `host:port`.
     pub endpoint: Option<String>,
-    /// The tasks that it has.
     pub tasks: Tasks,
-    /// The tasks that it is to have.
     pub target_tasks: Tasks,
 }
 

@@ -63,7 +63,7 @@ pub(crate) async fn wait(all: &[Arc<Tokens>], committed: &Committed, peers: &Pee
     }
 }
 
-/// A live broker that does not answer counts: it may be of an earlier release.
+/// A live broker that does not answer counts.
 async fn others_have_keys(image: &Image, peers: &Peers, id: BrokerId) -> bool {
     let others = Vec::from_iter(image.brokers().filter(|it| it.id != id));
     let answers = join_all(others.iter().map(|it| peers.has_token_keys(node(it.id), INTERVAL))).await;

@@ -17,7 +17,6 @@ pub enum Severity {
 pub struct Finding {
     /// How grave it is.
     pub level: Severity,
-    /// What is wrong.
     pub problem: String,
     /// Lines to add to the settings, in place of others of the same name.
     pub add: Vec<String>,

@@ -28,7 +28,6 @@ pub(crate) struct Decoded<'a> {
     pub text: Cow<'a, str>,
     /// The bytes, if they are shown as hex.
     pub binary: Option<&'a [u8]>,
-    /// The id of the schema that has decoded it.
     pub schema: Option<SchemaId>,
     /// The address of that schema's page.
     pub schema_page: Option<String>,

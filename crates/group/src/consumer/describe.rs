@@ -40,7 +40,6 @@ pub struct DescribedConsumer {
     pub regex: String,
     /// Its partitions, with those that it is giving up.
     pub owned: PartitionSet,
-    /// The partitions that it is to have.
     pub target: PartitionSet,
     /// Whether it uses the classic protocol.
     pub is_classic: bool,

@@ -69,7 +69,6 @@ pub enum Answer {
     ShareOffsets(Result<(), Refusal>),
     /// The command cannot be refused.
     Noted,
-    /// Whether the group was deleted.
     GroupDeleted(Result<(), Refusal>),
     /// The numbers of items that expiry or a topic's deletion has removed.
     Removed {

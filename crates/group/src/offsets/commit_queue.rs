@@ -131,7 +131,6 @@ impl CommitQueue {
         step.propose(ProposalOwner::Commits(Batch(batch)), Kind::CommitBatch(command));
     }
 
-    /// The batch was applied.
     pub fn applied(&mut self, step: &mut Step<'_>, batch: Batch, outcomes: Vec<Result<(), Refusal>>) {
         assert_eq!(batch.0.len(), outcomes.len(), "one outcome per commit");
         self.finish_batch(&batch);

@@ -65,7 +65,6 @@ impl Committed {
 }
 
 impl Groups {
-    /// The offset committed for one partition.
     pub fn offset(&self, group: &str, topic_id: TopicId, partition: i32) -> Option<&Committed> {
         self.entries.get(group)?.offsets.get(&topic_id)?.partitions.get(&partition)
     }
@@ -200,7 +199,6 @@ impl Groups {
         Answer::Removed { offsets: removed, groups: 0 }
     }
 
-    /// Number of offsets of the group.
     pub fn offset_count(&self, group: &str) -> usize {
         self.entries.get(group).map_or(0, |it| it.offsets.values().map(|t| t.partitions.len()).sum())
     }

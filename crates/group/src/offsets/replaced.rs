@@ -40,7 +40,6 @@ impl Command {
 /// What a connection shows about its client, in log indexes; see [`Groups::latest_loss`].
 #[derive(Debug, Clone, Copy, Default)]
 pub struct CommitSource {
-    /// It commits as a member.
     pub is_member: bool,
     /// It has used the group since this restore, and so before any later one.
     pub since: u64,

@@ -25,7 +25,6 @@ pub(crate) struct ShareGroup {
 pub struct ShareStart {
     /// Log index of the entry that chose it.
     pub state_epoch: u64,
-    /// The offset.
     pub from: StartFrom,
 }
 

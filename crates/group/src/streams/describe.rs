@@ -56,7 +56,6 @@ pub struct DescribedStreamsMember {
     pub task_end_offsets: Vec<TaskOffset>,
     /// Its tasks, without those that it is giving up.
     pub assigned: TaskLists,
-    /// The tasks that it is to have.
     pub target: TaskLists,
 }
 

@@ -29,7 +29,6 @@ pub struct TaskLists {
 pub struct TaskOffset {
     /// Id of the task's subtopology.
     pub subtopology: String,
-    /// The task's partition.
     pub partition: i32,
     /// The sum.
     pub offset: i64,

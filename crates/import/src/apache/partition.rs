@@ -26,7 +26,6 @@ pub(crate) struct PartitionFolder {
 pub(crate) struct LogEnd {
     /// Leader epoch of its last batch; -1 if it has none.
     pub epoch: i32,
-    /// Log end offset.
     pub offset: Offset,
     /// An unfinished write follows.
     pub is_torn: bool,

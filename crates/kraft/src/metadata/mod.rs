@@ -90,7 +90,6 @@ pub type QuotaEntity = BTreeMap<String, Option<String>>;
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Broker {
-    /// Broker epoch.
     pub epoch: i64,
     /// The process that registered.
     pub incarnation: Uuid,
@@ -99,7 +98,6 @@ pub struct Broker {
     /// The features that it can run.
     pub features: Vec<SupportedFeature>,
     pub rack: Option<String>,
-    /// Whether it is fenced.
     pub fenced: bool,
     /// Whether it has asked to stop.
     pub in_controlled_shutdown: bool,

@@ -14,7 +14,6 @@ use crate::cleaner::{CleaningStats, INFLATE_LIMIT, LastOfProducer};
 pub(crate) enum Outcome {
     /// Keep it byte for byte.
     Keep,
-    /// Replace it with this batch.
     Replace(StoredBatch),
     Drop,
 }

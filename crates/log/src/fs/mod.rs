@@ -148,7 +148,6 @@ pub struct Stat {
     pub len: u64,
     /// Last modification, in milliseconds since 1970.
     pub modified_ms: i64,
-    /// Whether it is a directory.
     pub is_dir: bool,
 }
 

@@ -15,7 +15,6 @@ use crate::{BrokerId, Image, Partition, Record, Refusal};
 pub struct Reassignment {
     /// Its topic.
     pub name: String,
-    /// Its number.
     pub index: i32,
     /// The replicas, the first preferred as leader; none to cancel.
     pub replicas: Option<Vec<BrokerId>>,

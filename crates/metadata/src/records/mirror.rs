@@ -144,7 +144,6 @@ impl Kind for MirroredTopicSet {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MirroredPartitionSet {
     pub topic: Uuid,
-    /// The partition's number.
     pub index: i32,
     /// The notes from now on.
     pub partition: MirroredPartition,

@@ -178,7 +178,7 @@ fn after_a_power_cut_of_all_the_longest_log_leads() {
         }
         for (longest, ends) in [(1, [9, 5, 5]), (3, [5, 5, 9])] {
             let back = [(1, 0, ends[0]), (2, 0, ends[1]), (3, 0, ends[2])];
-            let proposed = super::longest_log::proposed(&lab, &back, false);
+            let proposed = longest_log::proposed(&lab, &back, false);
             let elected = Vec::from_iter(proposed.iter().map(|it| (it.leader, it.recovering)));
             assert_eq!(elected, [(Some(BrokerId(longest)), true)], "{order:?}");
         }

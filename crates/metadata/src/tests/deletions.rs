@@ -1,6 +1,5 @@
 //! Deletions that can be undone.
 
-use milena_levels::Level;
 use milena_wire::Uuid;
 
 use super::{Lab, config, numbers, sized, with_configs};
@@ -8,7 +7,7 @@ use crate::decide::deletions::Removal;
 use crate::decide::topics::TopicToDelete;
 use crate::decide::{Decision, deletions, protection};
 use crate::deletion::OwedMarker;
-use crate::records::{ConfigSet, FeatureSet};
+use crate::records::ConfigSet;
 use crate::{BrokerId, Refusal, Resource};
 
 pub(super) const MARKER: OwedMarker = OwedMarker {

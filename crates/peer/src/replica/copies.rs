@@ -1,10 +1,8 @@
 //! Both sides of the service `Copies` of `proto/replica.proto`.
 
 use std::sync::Arc;
-use std::time::Duration;
 
-use futures_util::future::BoxFuture;
-use milena_quorum::{NodeId, Unreachable};
+use milena_quorum::Unreachable;
 use tonic::{Request, Response, Status, async_trait};
 
 use super::LONGEST_MESSAGE;
@@ -13,7 +11,7 @@ use crate::MAX_MESSAGE;
 use crate::generated::replica::copies_client::CopiesClient;
 use crate::generated::replica::copies_server::{Copies, CopiesServer};
 use crate::identity::Identity;
-use crate::network::{Peers, Purpose};
+use crate::network::{Call, calls};
 use crate::routes::Routes;
 
 /// A broker with replicas.
@@ -33,36 +31,6 @@ impl Routes {
     }
 }
 
-impl Peers {
-    /// See [`CopyHolder::read`].
-    pub fn read_copy(
-        &self,
-        to: NodeId,
-        request: ReadRequest,
-        max_wait: Duration,
-    ) -> BoxFuture<'_, Result<ReadResponse, Unreachable>> {
-        Box::pin(async move {
-            let call = self.call(to, Purpose::Balance);
-            let mut client = CopiesClient::new(call.channel()?).max_decoding_message_size(LONGEST_MESSAGE);
-            call.within(max_wait, client.read(call.request(request))).await
-        })
-    }
-
-    /// See [`CopyHolder::ends`].
-    pub fn ends_of_copies(
-        &self,
-        to: NodeId,
-        request: EndsRequest,
-        max_wait: Duration,
-    ) -> BoxFuture<'_, Result<EndsResponse, Unreachable>> {
-        Box::pin(async move {
-            let call = self.call(to, Purpose::Balance);
-            let mut client = CopiesClient::new(call.channel()?).max_decoding_message_size(LONGEST_MESSAGE);
-            call.within(max_wait, client.ends(call.request(request))).await
-        })
-    }
-}
-
 struct Service {
     identity: Identity,
     broker: Arc<dyn CopyHolder>,
@@ -79,4 +47,15 @@ impl Copies for Service {
         self.identity.check(&request)?;
         Ok(Response::new(self.broker.ends(request.into_inner()).await))
     }
+}
+
+calls! {
+    /// See [`CopyHolder::read`].
+    read_copy(ReadRequest) -> ReadResponse = client.read on Balance;
+    /// See [`CopyHolder::ends`].
+    ends_of_copies(EndsRequest) -> EndsResponse = client.ends on Balance;
+}
+
+fn client(call: &Call) -> Result<CopiesClient<tonic::transport::Channel>, Unreachable> {
+    Ok(CopiesClient::new(call.channel()?).max_decoding_message_size(LONGEST_MESSAGE))
 }

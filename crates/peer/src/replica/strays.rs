@@ -1,10 +1,8 @@
 //! Both sides of the service `Strays` of `proto/replica.proto`.
 
 use std::sync::Arc;
-use std::time::Duration;
 
-use futures_util::future::BoxFuture;
-use milena_quorum::{NodeId, Unreachable};
+use milena_quorum::Unreachable;
 use tonic::{Request, Response, Status, async_trait};
 
 use super::message::{CompareRequest, CompareResponse};
@@ -12,7 +10,7 @@ use crate::MAX_MESSAGE;
 use crate::generated::replica::strays_client::StraysClient;
 use crate::generated::replica::strays_server::{Strays, StraysServer};
 use crate::identity::Identity;
-use crate::network::{Peers, Purpose};
+use crate::network::{Call, calls};
 use crate::routes::Routes;
 
 /// A broker that leads partitions.
@@ -29,22 +27,6 @@ impl Routes {
     }
 }
 
-impl Peers {
-    /// Asks the leader `to` of partitions whether they have all records of stray logs. Releases up to 0.5.0 refuse.
-    pub fn compare_strays(
-        &self,
-        to: NodeId,
-        request: CompareRequest,
-        max_wait: Duration,
-    ) -> BoxFuture<'_, Result<CompareResponse, Unreachable>> {
-        Box::pin(async move {
-            let call = self.call(to, Purpose::Balance);
-            let request = call.request(request);
-            call.within(max_wait, StraysClient::new(call.channel()?).compare(request)).await
-        })
-    }
-}
-
 struct Service {
     identity: Identity,
     broker: Arc<dyn Comparing>,
@@ -56,4 +38,13 @@ impl Strays for Service {
         self.identity.check(&request)?;
         Ok(Response::new(self.broker.compare(request.into_inner()).await))
     }
+}
+
+calls! {
+    /// Asks the leader `to` of partitions whether they have all records of stray logs.
+    compare_strays(CompareRequest) -> CompareResponse = client.compare on Balance;
+}
+
+fn client(call: &Call) -> Result<StraysClient<tonic::transport::Channel>, Unreachable> {
+    Ok(StraysClient::new(call.channel()?))
 }

@@ -48,7 +48,6 @@ pub struct Damage {
     pub file: PathBuf,
     /// Position in the file where the first damaged record starts.
     pub position: u64,
-    /// What is wrong with it.
     pub what: String,
 }
 

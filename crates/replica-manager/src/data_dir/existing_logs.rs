@@ -56,7 +56,6 @@ pub(super) struct ExistingLog {
 pub(super) enum OpenState {
     /// No topic has claimed it.
     None,
-    /// It is open.
     Opened,
     /// Opening failed, or is in progress.
     Failed,

@@ -288,7 +288,6 @@ impl Replica {
         self.has_refused.swap(false, Ordering::Relaxed) && self.is_disk_full()
     }
 
-    /// Whether this replica is the leader.
     pub fn is_leader(&self) -> bool {
         self.leading_epoch().is_some()
     }

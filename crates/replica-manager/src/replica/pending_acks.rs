@@ -13,7 +13,6 @@ use super::Replica;
 
 /// An appended batch that is not acknowledged yet.
 pub struct PendingAck {
-    /// The replica that has it.
     pub replica: Arc<Replica>,
     /// The batch.
     pub appended: Appended,

@@ -140,7 +140,6 @@ impl JaasFile {
         Ok(Self(sections))
     }
 
-    /// The modules of a section.
     pub fn section(&self, name: &str) -> Option<&[JaasModule]> {
         self.0.get(name).map(Vec::as_slice)
     }

@@ -17,12 +17,10 @@ pub(crate) trait Replica: Send + 'static {
     type View: Clone;
     /// What it answers to a command.
     type Answer: Clone + Sync;
-    /// The group that it is.
     const GROUP: GroupId;
 
     /// From what was stored.
     fn restored(pairs: &mut dyn Iterator<Item = (Bytes, Bytes)>) -> Self;
-    /// Applies a command.
     fn apply(&mut self, index: u64, command: &Bytes, changes: &mut Changes) -> Self::Answer;
     /// Its state.
     fn view(&self) -> Self::View;
