@@ -50,7 +50,6 @@ pub fn check_on(report: &BalanceReport) -> Outcome {
     Err(Failure::new(format!("the balancer is off: {why}")))
 }
 
-/// A broker of the report.
 pub fn find_broker(report: &BalanceReport, id: i32) -> Outcome<&BalanceBroker> {
     let found = report.brokers.iter().find(|it| it.broker_id == id);
     found.ok_or_else(|| Failure::new(format!("broker {id} is not in the cluster")))

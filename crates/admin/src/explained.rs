@@ -118,16 +118,11 @@ impl Facts {
 
     /// Puts the facts into words.
     pub fn explain(&self) -> Explained {
-        self.explain_with(&BTreeMap::new(), &BTreeSet::new())
+        self.explain_observed(&BTreeMap::new(), &BTreeSet::new(), &[])
     }
 
-    /// As [`Self::explain`], given the error of each replica that cannot be written, and the replicas whose logs are
-    /// `closed`.
-    pub fn explain_with(&self, write_errors: &BTreeMap<i32, &str>, closed: &BTreeSet<i32>) -> Explained {
-        self.explain_observed(write_errors, closed, &[])
-    }
-
-    /// As [`Self::explain_with`], given what has stalled of this partition and of the Raft groups.
+    /// As [`Self::explain`], given the error of each replica that cannot be written, the replicas whose logs are `closed`,
+    /// and what has stalled of this partition and of the Raft groups.
     pub fn explain_observed(
         &self,
         write_errors: &BTreeMap<i32, &str>,
@@ -294,7 +289,7 @@ impl Facts {
     }
 }
 
-fn list(ids: &[i32]) -> String {
+pub fn list(ids: &[i32]) -> String {
     if ids.is_empty() {
         return "none".to_owned();
     }

@@ -44,7 +44,6 @@ pub struct GroupDescription {
     pub members: Vec<Member>,
 }
 
-/// A member of a group.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Member {
     pub id: String,

@@ -50,7 +50,6 @@ pub use milena_reports::words::{counted, some_of};
 /// The time that a broker may take for a change, in milliseconds.
 const CHANGE_TIMEOUT_MS: i32 = 30_000;
 
-/// A partition by its topic's name.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct TopicPartition {
     pub topic: String,

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use std::io::Write;
 
 use clap::{Args, Subcommand};
+use milena_admin::explained::list;
 use milena_admin::explained::{Explained, Facts};
 use milena_admin::failure::{Failure, Outcome};
 use milena_admin::topics::{self, PartitionDescription};
@@ -196,11 +197,4 @@ fn print(report: &Report) -> Outcome {
         sentences.iter().try_for_each(|sentence| writeln!(out, "  {sentence}"))?;
     }
     Ok(out.flush()?)
-}
-
-fn list(ids: &[i32]) -> String {
-    if ids.is_empty() {
-        return "none".to_owned();
-    }
-    ids.iter().map(i32::to_string).collect::<Vec<_>>().join(",")
 }

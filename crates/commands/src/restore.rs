@@ -95,17 +95,7 @@ impl RestoreClusterArgs {
             open_to_everybody: self.open_to_everybody,
             ..self.backup.options()?
         };
-        let request = match options {
-            RestoreOptions {
-                from,
-                dry_run,
-                at_ms: None,
-                latest_offsets: false,
-                open_to_everybody: false,
-            } => TierRequest::RestoreCluster { from, dry_run },
-            options => TierRequest::RestoreWith(options),
-        };
-        self.common.run(request).await
+        self.common.run(TierRequest::RestoreWith(options)).await
     }
 }
 

@@ -8,7 +8,6 @@ use crate::{BrokerConfig, ConfigType, Layer, Overrides, Scope, Setting, Value};
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[repr(i8)]
 pub enum Source {
-    /// On the topic.
     Topic = 1,
     /// At run time, for one broker.
     DynamicBroker = 2,
@@ -20,7 +19,6 @@ pub enum Source {
     Default = 5,
     /// On a client-metrics subscription.
     ClientMetrics = 7,
-    /// On a group.
     Group = 8,
 }
 

@@ -37,7 +37,6 @@ pub struct Sources {
 /// A broker's settings, and the other values from the same sources.
 #[derive(Debug, Clone)]
 pub struct Loaded {
-    /// The settings.
     pub broker: BrokerConfig,
     /// Lines to log as warnings, each a sentence.
     pub warnings: Vec<String>,

@@ -82,13 +82,8 @@ impl Console {
         Self { sign_on: sign_on.map(Arc::new), ..self }
     }
 
-    /// Whether a request is for the console: one below its root, or that of a browser for `/`.
-    pub fn serves(request: &HttpRequest) -> bool {
-        Self::serves_below(&PathPrefix::default(), request)
-    }
-
-    /// As [`Self::serves`], for a console with a prefix.
-    pub fn serves_below(prefix: &PathPrefix, request: &HttpRequest) -> bool {
+    /// Whether a request is for the console: one below its `prefix`, or that of a browser for `/`.
+    pub fn serves(prefix: &PathPrefix, request: &HttpRequest) -> bool {
         let is_browser =
             request.headers().get(ACCEPT).is_some_and(|it| it.as_bytes().starts_with(b"text/html"));
         let path = prefix.removed_from(request.uri().path());
@@ -182,7 +177,7 @@ impl Console {
 
 impl HttpPages for Console {
     fn serves(&self, request: &HttpRequest) -> bool {
-        Self::serves_below(&self.prefix, request)
+        Self::serves(&self.prefix, request)
     }
 
     fn answer(&self, request: HttpRequest, peer: HttpPeer) -> BoxFuture<'_, HttpResponse> {

@@ -7,18 +7,8 @@ use milena_metadata::Image;
 use milena_peer::{Addresses, Peers};
 use milena_quorum::NodeId;
 
-/// Follows the committed metadata while it is polled.
-pub async fn follow(committed: Committed, addresses: Addresses, peers: Peers) {
-    follow_except(committed, addresses, peers, BTreeSet::new()).await;
-}
-
-/// Like [`follow`], but takes none of the `former` addresses from the metadata.
-pub async fn follow_except(
-    committed: Committed,
-    addresses: Addresses,
-    peers: Peers,
-    former: BTreeSet<String>,
-) {
+/// Follows the committed metadata while it is polled, but takes none of the `former` addresses from it.
+pub async fn follow(committed: Committed, addresses: Addresses, peers: Peers, former: BTreeSet<String>) {
     let mut changes = committed.changes();
     let mut registered: BTreeMap<NodeId, String> = BTreeMap::new();
     loop {

@@ -73,7 +73,6 @@ pub struct Round {
     pub verdict: HistoryCheck,
 }
 
-/// Runs one round.
 pub async fn run(plan: &Plan, number: usize, under_test: &mut ClusterUnderTest<'_>) -> Outcome<Round> {
     let client = under_test.client;
     let ids: Vec<i32> = under_test.nodes.list.iter().map(|it| it.id).collect();

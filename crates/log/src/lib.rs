@@ -71,7 +71,7 @@ pub use log_dir::{
 pub use meta_properties::MetaProperties;
 pub use milena_partition::{EpochCache, EpochEnd, EpochEntry};
 pub use names::TopicId;
-pub use open::{DamagePolicy, OpenOptions, OpenReport, TornTail};
+pub use open::{OpenOptions, OpenReport, TornTail};
 pub use prefix::Prefix;
 pub use presence::Presence;
 pub use read::{ReadPlan, Slice};

@@ -35,8 +35,6 @@ pub struct OpenOptions {
     pub recovery_point: Offset,
     /// Log start offset from the checkpoint; 0 if unknown.
     pub log_start: Offset,
-    /// What to do about damage, for [`Log::open`]. [`Log::recover`] goes by its [`Owner`].
-    pub damage: DamagePolicy,
     /// Bytes to verify at the end of each segment, starting with the recovery point's segment, even if they are below
     /// the recovery point. After a process crash only the last write can be torn. Before the last 256 KiB, a batch is
     /// then verified only if it is replayed and does not simply continue its producer's sequence.
@@ -54,13 +52,12 @@ pub struct OpenOptions {
 }
 
 impl OpenOptions {
-    /// Options for a log with no checkpoints, damage refused.
+    /// Options for a log with no checkpoints.
     pub fn new(shutdown: LastShutdown, now_ms: i64) -> Self {
         Self {
             shutdown,
             recovery_point: Offset::ZERO,
             log_start: Offset::ZERO,
-            damage: DamagePolicy::Refuse,
             verify_tail_bytes: 16 << 20,
             cleaned_to: Offset::ZERO,
             may_have_gaps: true,
@@ -69,20 +66,6 @@ impl OpenOptions {
             now_ms,
         }
     }
-}
-
-/// What to do about bytes that no torn write explains.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum DamagePolicy {
-    /// Fail with [`Error::Damaged`]; the partition stays offline and its files untouched.
-    #[default]
-    Refuse,
-    /// After a power failure, truncate the log at a hole in unflushed data, and save the rest in `.lost` files. The
-    /// kernel writes back in any order, so such a hole is not corruption and breaks no guarantee. Other damage is
-    /// refused.
-    CutUnflushed,
-    /// An operator has decided to lose everything from the damage on.
-    CutThere,
 }
 
 /// What opening found and did.

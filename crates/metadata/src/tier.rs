@@ -44,7 +44,6 @@ pub struct DeletedTier {
     pub replication_factor: i32,
     /// The highest leader epoch of its partitions.
     pub leader_epoch: i32,
-    /// Its settings.
     pub configs: Overrides,
 }
 

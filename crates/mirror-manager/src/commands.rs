@@ -94,7 +94,7 @@ impl MirrorManager {
             }
             MirrorChange::Resync { topics } => {
                 let config = self.cluster.settings.broker().clone();
-                self.command(records, |image| commands::resync_with(image, &config, of(topics), now_ms)).await
+                self.command(records, |image| commands::resync(image, &config, of(topics), now_ms)).await
             }
             MirrorChange::Delete => {
                 self.command(records, |image| commands::delete(image, mirror)).await.map(|()| Vec::new())

@@ -20,7 +20,6 @@ pub struct MirrorLeader<'a> {
     pub index: i32,
     /// What the metadata has about it.
     pub notes: &'a MirroredPartition,
-    /// The settings of its topic.
     pub config: &'a TopicConfig,
     /// See [`crate::Lag::complete_ms`].
     pub complete_ms: Option<i64>,

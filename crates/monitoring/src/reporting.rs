@@ -60,7 +60,6 @@ enum Permission {
     Cluster(&'static str),
     /// DESCRIBE on the cluster. Other clients get the response of Apache Kafka, which ignores the field.
     ClusterOrIgnored,
-    /// ALTER on the cluster.
     AlterCluster,
     /// Nothing. The report leaves out the topics and groups that the client may not describe; the registry checks
     /// each subject, and an undo its topic or group.

@@ -131,14 +131,7 @@ impl EpochCache {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    fn cache(rows: &[(i32, i64)]) -> EpochCache {
-        let mut cache = EpochCache::default();
-        for &(epoch, start) in rows {
-            cache.assign(LeaderEpoch(epoch), Offset(start));
-        }
-        cache
-    }
+    use crate::testing::epochs as cache;
 
     fn rows(cache: &EpochCache) -> Vec<(i32, i64)> {
         cache.entries.iter().map(|entry| (entry.epoch.0, entry.start_offset.0)).collect()

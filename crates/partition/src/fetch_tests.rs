@@ -1,14 +1,6 @@
 use super::*;
 use crate::testing::*;
 
-fn epochs(rows: &[(i32, i64)]) -> EpochCache {
-    let mut cache = EpochCache::default();
-    for &(epoch, start) in rows {
-        cache.assign(LeaderEpoch(epoch), Offset(start));
-    }
-    cache
-}
-
 /// The checks have the same order as in Apache Kafka: leader epoch, assignment, broker epoch, offset (KAFKA-14078).
 #[test]
 fn a_fetch_is_refused_for_the_first_reason_that_holds() {

@@ -83,3 +83,9 @@ pub(crate) fn sent(
         record_count: count,
     }
 }
+
+pub(crate) fn epochs(rows: &[(i32, i64)]) -> EpochCache {
+    let mut cache = EpochCache::default();
+    rows.iter().for_each(|&(epoch, start)| _ = cache.assign(LeaderEpoch(epoch), Offset(start)));
+    cache
+}

@@ -66,13 +66,8 @@ impl Identity {
         self.writes_at.store(level.0, Ordering::Relaxed);
     }
 
-    /// As [`Self::guard_founding`], for a history without identity.
-    pub fn guard(&self, history: History) {
-        self.guard_founding(history, Box::new(|| Some(Founding::UNNAMED)));
-    }
-
     /// Refuses nodes of another history from now on.
-    pub fn guard_founding(&self, history: History, founding: ReadFounding) {
+    pub fn guard(&self, history: History, founding: ReadFounding) {
         self.history.get_or_init(|| Guard::new(self.node, history, founding));
     }
 
@@ -236,7 +231,7 @@ mod tests {
         let identity = Identity::unprotected("c", NodeId(node)).unwrap();
         let registered = Box::new(move |id: NodeId| Some(known[id.0 as usize]));
         let history = History { directory: own, is_founder: false, registered, replaced: Default::default() };
-        identity.guard_founding(history, Box::new(move || founding));
+        identity.guard(history, Box::new(move || founding));
         identity
     }
 

@@ -14,7 +14,7 @@ use crate::machine::StateMachine;
 use crate::state::StateStore;
 #[cfg(any(test, feature = "simulation"))]
 use crate::state::StateWriter;
-use crate::wal::{Recovery, Wal};
+use crate::wal::Wal;
 use futures_util::future::BoxFuture;
 use milena_state_machine::{GroupId, NodeId};
 use std::collections::BTreeSet;
@@ -38,7 +38,6 @@ struct NodeInner {
     inbound: Inbound,
     started: Mutex<BTreeSet<GroupId>>,
     groups: Mutex<Vec<GroupHandle>>,
-    recovery: Recovery,
     has_rolled_back: bool,
     #[cfg(any(test, feature = "simulation"))]
     state_writers: Mutex<Vec<Arc<StateWriter>>>,
@@ -118,11 +117,6 @@ impl Node {
         rollback::acknowledge(&self.inner.raft_dir)
     }
 
-    /// What was found in the log at the start.
-    pub fn recovery(&self) -> &Recovery {
-        &self.inner.recovery
-    }
-
     /// Whether records wait for the log's writer.
     #[cfg(any(test, feature = "simulation"))]
     pub(crate) fn has_work(&self) -> bool {
@@ -168,7 +162,7 @@ impl NodeInner {
             disk.sync_dir(&config.data_dir).map_err(OpenError::io("flush", &config.data_dir))?;
         }
         let has_rolled_back = rollback::perform(&disk, &config.data_dir, &raft_dir)?;
-        let (wal, recovery) = Wal::open(disk.clone(), &raft_dir, config.segment_bytes)?;
+        let (wal, _) = Wal::open(disk.clone(), &raft_dir, config.segment_bytes)?;
         let state = StateStore::open(disk.clone(), &state_dir, wal.identity(), config.state_cache_bytes)?;
         Ok(NodeInner {
             inbound: Inbound::new(disk.clone(), raft_dir.clone()),
@@ -180,7 +174,6 @@ impl NodeInner {
             log_queue: Arc::new(Semaphore::new(QUEUED_KIB)),
             started: Mutex::default(),
             groups: Mutex::default(),
-            recovery,
             has_rolled_back,
             #[cfg(any(test, feature = "simulation"))]
             state_writers: Mutex::default(),

@@ -31,7 +31,6 @@ pub struct Record<'a> {
     pub headers: Headers<'a>,
 }
 
-/// One header of a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RecordHeader<'a> {
     /// UTF-8 by Kafka's definition, which no broker enforces.

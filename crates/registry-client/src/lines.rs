@@ -35,11 +35,6 @@ impl From<[Encoding; 2]> for Encodings {
     }
 }
 
-/// Like [`parse`], but a string's content counts as JSON where it can.
-pub fn read(line: &str, encodings: [Encoding; 2]) -> Result<Option<(NewRecord, [Encoding; 2])>, String> {
-    Ok(parse(line, encodings)?.map(|(record, how)| (record, how.parts)))
-}
-
 /// Reads a line, with the encodings of its key and value. `None` for a line that has only the cursor of a stream.
 pub fn parse(line: &str, mut encodings: [Encoding; 2]) -> Result<Option<(NewRecord, Encodings)>, String> {
     let mut fields: BTreeMap<String, &RawValue> = serde_json::from_str(line).map_err(|it| it.to_string())?;

@@ -35,7 +35,6 @@ pub struct Entry {
     /// Rules for clients.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rule_set: Option<RuleSet>,
-    /// Its text.
     #[serde(deserialize_with = "or_default")]
     pub schema: String,
     /// When it was registered, in milliseconds since 1970.

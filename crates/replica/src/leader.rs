@@ -15,7 +15,6 @@ pub struct Follower {
     pub broker_epoch: i64,
 }
 
-/// Result of a follower's position.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum PositionResult {
     /// Accepted: to be answered when there are new batches.

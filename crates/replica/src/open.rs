@@ -157,7 +157,6 @@ pub fn kept(last_run: &LastRun) -> Kept {
     }
 }
 
-/// The log settings of a topic.
 pub fn log_config(topic: &TopicConfig) -> LogConfig {
     LogConfig {
         segment_bytes: topic.segment_bytes() as u32,

@@ -10,7 +10,6 @@ pub enum ProduceRefusal {
     /// This replica does not lead, or too few replicas are in sync.
     #[error(transparent)]
     Replica(#[from] AppendRefusal),
-    /// The batch is invalid.
     #[error(transparent)]
     Batch(#[from] Invalid),
     /// The batch does not continue those of its producer.

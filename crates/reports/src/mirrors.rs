@@ -197,7 +197,6 @@ pub struct TopicStatus {
     pub name: String,
     /// `mirroring`, `paused`, `failed`, `promoting`, `promoted`, or `deleted` if it was deleted here.
     pub state: String,
-    /// Its id at the source.
     pub source_id: String,
     /// Since when, in milliseconds since 1970.
     pub since_ms: i64,

@@ -175,7 +175,6 @@ pub struct Verified {
     pub restored: Restored,
 }
 
-/// What a restored partition has.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct RestoredPartition {

@@ -54,11 +54,6 @@ impl NodeSecrets {
         Self { keys, own }
     }
 
-    /// Whether there is nothing to prove.
-    pub fn is_empty(&self) -> bool {
-        self.own == 0
-    }
-
     /// Whether one of this node's own secrets is empty, so that everyone can prove it.
     pub fn proves_empty_secret(&self) -> bool {
         self.keys[..self.own].iter().any(|key| key.secret.expose().is_empty())

@@ -57,18 +57,13 @@ impl Leading for PartitionService {
 
 impl Shares {
     /// Asks the leaders of partitions about a group. Those that do not answer are missing.
-    pub async fn inspect(&self, group: &str, partitions: &[(Uuid, i32)]) -> BTreeMap<(Uuid, i32), Inspected> {
-        self.inspect_with(group, partitions, false).await
-    }
-
-    /// As [`Self::inspect`], optionally with the records that wait for their keys, pauses or times.
-    pub async fn inspect_with(
+    /// With `include_waiting` they also name the records that wait for their keys, pauses or times.
+    pub async fn inspect(
         &self,
         group: &str,
         partitions: &[(Uuid, i32)],
         include_waiting: bool,
     ) -> BTreeMap<(Uuid, i32), Inspected> {
-        // No group has such settings while an earlier release may lead.
         let include_waiting = include_waiting && self.settings(group).rules.is_any_set();
         let mut by_leader: BTreeMap<NodeId, Vec<(Uuid, i32)>> = BTreeMap::new();
         for (topic_id, index) in partitions {

@@ -15,7 +15,7 @@ use milena_transfer::{
 };
 use milena_wire::Uuid;
 
-use crate::backup::{self, Backup, GroupOffset};
+use crate::backup::{Backup, GroupOffset};
 use crate::{Manifest, Store, TierError, keys};
 
 /// A restore from one backup.
@@ -190,11 +190,6 @@ impl Restore {
         plan
     }
 
-    /// What the old cluster had and the backup has not.
-    pub fn left_out(&self) -> &[String] {
-        &self.backup.0.left_out
-    }
-
     /// Whether an earlier restore into this cluster has finished all that comes before the topics.
     pub fn has_reached_topics(&self, image: &Image) -> bool {
         self.old.topics().any(|it| image.topic_by_id(it.id).is_some())
@@ -265,15 +260,6 @@ impl Restore {
             records.extend(stored().map(|it| Record::from(TierPointerSet(Arc::clone(&it.pointer)))));
         }
         Ok(Decision { records, answer: () })
-    }
-
-    /// The offsets of groups, each with its topic and the offset that it gets: none lies beyond the restored records.
-    pub fn offsets(&self) -> impl Iterator<Item = (&GroupOffset, &Topic, i64)> {
-        self.backup.0.offsets.iter().filter_map(|it| {
-            let topic = self.old.topic_by_id(backup::topic_id(&it.topic))?;
-            let end = self.partitions.get(&(topic.id, it.partition)).map_or(0, |it| it.pointer.end.0);
-            Some((it, topic, it.offset.min(end)))
-        })
     }
 }
 

@@ -23,15 +23,7 @@ pub async fn write(
     if old.is_empty() { Ok(()) } else { store.delete(old).await }
 }
 
-/// The newest export of a cluster that can be read.
-pub async fn newest(store: &dyn Store, store_id: Uuid) -> Result<Option<Bytes>, TierError> {
-    match newest_sound(store, store_id).await? {
-        (None, Some(error)) => Err(error),
-        (found, _) => Ok(found),
-    }
-}
-
-/// As [`newest`], and why a newer one cannot be read.
+/// The newest export of a cluster that can be read, and why a newer one cannot.
 pub(crate) async fn newest_sound(
     store: &dyn Store,
     store_id: Uuid,

@@ -83,7 +83,6 @@ pub enum Problem {
     /// A renewed certificate has another subject.
     #[error("the renewed certificate has another subject; to allow that, set this to true")]
     OtherSubject,
-    /// A renewed certificate lacks alternative names of the old one.
     #[error(
         "the renewed certificate lacks alternative names of the old one; to allow that, set this to true"
     )]

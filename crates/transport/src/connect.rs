@@ -24,7 +24,6 @@ pub async fn connect(addresses: &[SocketAddr], limit: Duration) -> io::Result<St
     Err(last)
 }
 
-/// Connects to one address.
 pub async fn connect_to(address: SocketAddr) -> io::Result<Stream> {
     Stream::plain(TcpStream::connect(address).await?)
 }

@@ -8,7 +8,6 @@ use crate::refusal::Refusal;
 use crate::state::{State, TopicId, TransactionVersion};
 use crate::stored;
 
-/// A producer id with one of its epochs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ProducerIdAndEpoch {
     /// Never negative.

@@ -95,7 +95,7 @@ impl Joined {
         if let (Some(peering), Some(peers)) = (&peering, &quorum.peers) {
             let (committed, addresses) = (quorum.committed.clone(), peering.join_service.addresses.clone());
             let former = peering.join_service.former_addresses.get().cloned().unwrap_or_default();
-            let following = peer_addresses::follow_except(committed, addresses, peers.clone(), former);
+            let following = peer_addresses::follow(committed, addresses, peers.clone(), former);
             // Old entries name addresses that may be another cluster's by now. The members tell a new node today's.
             let waits = quorum.is_new && config.quorum().names_others(config.node_id());
             let controller = controller.clone();

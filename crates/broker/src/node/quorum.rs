@@ -91,7 +91,7 @@ impl Quorum {
                 }),
                 replaced: replaced.clone(),
             };
-            identity.guard_founding(history, Box::new(move || metadata.image().founding()));
+            identity.guard(history, Box::new(move || metadata.image().founding()));
         }
         let started = control.spawn(async move {
             let node = Node::open(node_config).await?;

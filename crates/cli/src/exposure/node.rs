@@ -9,7 +9,6 @@ use milena_tls::Certificate;
 
 /// A node's settings and the content of its files.
 pub struct Node<'a> {
-    /// The settings.
     pub config: &'a BrokerConfig,
     /// Its port for other nodes, if it has one.
     pub node_port: Option<NodePort>,

@@ -21,7 +21,6 @@ pub enum LoginFault {
     /// The broker does not accept the token.
     #[error("the broker does not accept the token: {0}; the broker's log says why")]
     Token(String),
-    /// The broker does not offer the mechanism.
     #[error(
         "the broker does not offer {mechanism}, but {}; set sasl.mechanism to one that both sides know: {}",
         .enabled.join(", "), known()
@@ -32,7 +31,6 @@ pub enum LoginFault {
         /// What the broker offers.
         enabled: Vec<String>,
     },
-    /// The listener has no logins.
     #[error(
         "this port asks for no login; set security.protocol to PLAINTEXT or SSL, or connect to the port of a SASL listener"
     )]

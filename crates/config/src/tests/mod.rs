@@ -14,7 +14,6 @@ mod rows;
 
 use crate::{BrokerConfig, Overrides};
 
-/// Overrides from pairs.
 fn overrides(pairs: &[(&str, &str)]) -> Overrides {
     pairs.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect()
 }

@@ -71,7 +71,6 @@ pub(crate) struct MemberSession {
 pub(crate) struct Decisions {
     /// Members that were added, changed or removed.
     pub members: BTreeSet<Arc<str>>,
-    /// Size of the new profiles.
     pub profile_bytes: usize,
     /// The topics of a share group's new target.
     pub subscribed: SubscribedTopics,

@@ -24,7 +24,6 @@ pub enum InvalidPattern {
     /// RE2 refuses it.
     #[error("{0}; the syntax is that of RE2")]
     Syntax(&'static str),
-    /// It is too long.
     #[error("it is longer than {MAX_LENGTH} bytes; subscribe to names instead")]
     TooLong,
     /// It needs too much memory.

@@ -55,7 +55,6 @@ pub trait FileSystem: Debug + Send + Sync {
     /// Renames a file, replacing what had that name, or a directory to a free name.
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;
     fn remove_file(&self, path: &Path) -> io::Result<()>;
-    /// Removes a directory and all in it.
     fn remove_dir_all(&self, dir: &Path) -> io::Result<()>;
     /// Makes creations, renames and removals in `dir` durable.
     fn sync_dir(&self, dir: &Path) -> io::Result<()>;
@@ -111,7 +110,6 @@ pub trait File: Debug + Send + Sync {
     fn reserve(&self, len: u64) -> io::Result<()>;
     /// Makes content and length durable.
     fn sync(&self) -> io::Result<()>;
-    /// Length in bytes.
     fn len(&self) -> io::Result<u64>;
     /// Sets the time of the last change, in milliseconds since 1970.
     fn set_modified(&self, modified_ms: i64) -> io::Result<()>;
@@ -144,7 +142,6 @@ pub enum Open {
 /// What is known of a path.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Stat {
-    /// Length in bytes.
     pub len: u64,
     /// Last modification, in milliseconds since 1970.
     pub modified_ms: i64,

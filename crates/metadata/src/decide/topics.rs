@@ -62,7 +62,6 @@ impl NewTopic {
     }
 }
 
-/// What was created.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CreatedTopic {
     pub id: Uuid,

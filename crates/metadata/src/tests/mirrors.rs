@@ -107,12 +107,12 @@ fn clients_change_only_what_the_source_does_not_decide() {
 fn copy_that_outlives_its_source_fails_and_a_new_topic_is_not_mixed_in() {
     let mut lab = Lab::mirroring();
     lab.follow(Vec::new(), &["orders"]);
-    assert_eq!(lab.commit(commands::resync(lab.image(), WHOLE, 0).unwrap()), [""; 0]);
+    assert_eq!(lab.commit(commands::resync(lab.image(), &lab.config, WHOLE, 0).unwrap()), [""; 0]);
     assert_eq!(lab.mirrored().0, MirrorState::Failed(MirrorFault::Deleted));
     let anew = || vec![orders(Uuid([8; 16]), &[0, 0], "5")];
     lab.follow(anew(), &[]);
     assert_eq!(lab.mirrored(), (MirrorState::Failed(MirrorFault::Replaced), vec![1_050]));
-    assert_eq!(lab.commit(commands::resync(lab.image(), WHOLE, 0).unwrap()), ["orders"]);
+    assert_eq!(lab.commit(commands::resync(lab.image(), &lab.config, WHOLE, 0).unwrap()), ["orders"]);
     lab.follow(anew(), &[]);
     assert_eq!(lab.mirrored(), (MirrorState::Mirroring, vec![1_051, 1_051]));
 }
@@ -123,7 +123,10 @@ fn copy_that_is_deleted_here_stays_deleted_and_never_gets_its_id_again() {
     lab.commit(Decision { records: vec![TopicDeleted { id: ID }.into()], answer: () });
     lab.follow(vec![orders(ID, &[50], "5")], &[]);
     assert_eq!(lab.image().topic("orders"), None);
-    lab.commit(commands::resync(lab.image(), Selection { topics: &["ord*".into()], ..WHOLE }, 0).unwrap());
+    lab.commit(
+        commands::resync(lab.image(), &lab.config, Selection { topics: &["ord*".into()], ..WHOLE }, 0)
+            .unwrap(),
+    );
     lab.follow(vec![orders(ID, &[50], "5")], &[]);
     let entry = lab.image().mirrors().topic(lab.image().topic("orders").unwrap().id).unwrap();
     assert!(entry.id != ID && entry.source_id == ID, "{entry:?}");
@@ -140,7 +143,7 @@ fn copy_stops_once_when_its_source_has_given_up_records() {
     lab.follow(vec![orders(Uuid([9; 16]), &[0], "5")], &[]);
     lab.follow(vec![orders(ID, &[1_003_050], "5")], &[]);
     assert_eq!(lab.mirrored(), (MirrorState::Failed(MirrorFault::Truncated), vec![1_004_050]));
-    lab.commit(commands::resync(lab.image(), WHOLE, 0).unwrap());
+    lab.commit(commands::resync(lab.image(), &lab.config, WHOLE, 0).unwrap());
     lab.follow(vec![orders(ID, &[1_003_050], "5")], &[]);
     assert_eq!(lab.mirrored(), (MirrorState::Mirroring, vec![1_004_050]));
 }

@@ -38,7 +38,6 @@ use refusals::Refusals;
 pub enum Credentials {
     /// By secrets that other nodes know as well.
     Secrets(NodeSecrets, RawKeys),
-    /// By a certificate.
     Certificates(Arc<dyn NodeCertificates>),
 }
 

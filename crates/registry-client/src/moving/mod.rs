@@ -32,7 +32,6 @@ pub enum Place {
     Web(RegistryClient),
 }
 
-/// What was moved.
 #[derive(Debug, Default, Serialize)]
 pub struct Moved {
     /// The versions that the source has.

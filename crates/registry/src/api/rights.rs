@@ -10,7 +10,6 @@ use crate::{Code, Refusal, Version, subject};
 /// A permission.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Need<'a> {
-    /// An operation on a topic.
     Topic(Operation, &'a str),
     /// Describe on a topic, for an answer that can do without it. A denial is not worth a line in the log.
     Listing(&'a str),

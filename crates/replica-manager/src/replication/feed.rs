@@ -111,7 +111,6 @@ fn timed(
     messages.boxed()
 }
 
-/// The stream to one follower.
 struct FollowerStream {
     follower: BrokerId,
     /// Broker epoch of the follower; it comes with the first message.
@@ -448,7 +447,7 @@ impl Drop for FollowerStream {
     }
 }
 
-async fn until(due: Option<Instant>) {
+pub(super) async fn until(due: Option<Instant>) {
     match due {
         Some(due) => tokio::time::sleep_until(due.into()).await,
         None => std::future::pending().await,

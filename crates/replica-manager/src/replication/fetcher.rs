@@ -26,6 +26,7 @@ use tokio_util::sync::CancellationToken;
 use tracing::{debug, info};
 
 use super::ReplicationQuota;
+use super::feed::until;
 use super::followed::{Followed, FollowedChanges};
 use super::messages::{decode_response, encode_position};
 use super::{PartitionKey, Side};
@@ -447,11 +448,4 @@ fn may_truncate(response: &Response) -> bool {
 
 fn longer(wait: Duration) -> Duration {
     (wait * 2).clamp(SHORTEST_WAIT, LONGEST_WAIT)
-}
-
-async fn until(due: Option<Instant>) {
-    match due {
-        Some(due) => tokio::time::sleep_until(due.into()).await,
-        None => std::future::pending().await,
-    }
 }

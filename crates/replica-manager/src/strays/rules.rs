@@ -18,7 +18,6 @@ pub enum Reason {
     /// The leader has not confirmed yet that it has the records.
     #[error("the leader of its partition has not confirmed yet that it has the records")]
     Unconfirmed,
-    /// The partition lacks some of its records.
     #[error(
         "its partition lacks some of its records: they were never replicated, or lost in an unclean election"
     )]

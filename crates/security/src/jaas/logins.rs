@@ -18,7 +18,6 @@ pub enum ModuleKind {
     Kerberos,
 }
 
-/// The logins in a broker's modules.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct BrokerLogins {
     /// The users of PLAIN and their passwords.

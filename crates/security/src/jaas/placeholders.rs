@@ -11,7 +11,6 @@ pub enum Placeholder {
         "{0} refers to a system property that is not set or empty: for ${{NAME}}, add -DNAME=VALUE to KAFKA_OPTS"
     )]
     NotSet(String),
-    /// Nothing has replaced it.
     #[error(
         "{0} is a placeholder that nothing has replaced, and is not accepted as a password; a setting refers to a \
          secret by config.providers"

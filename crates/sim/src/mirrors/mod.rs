@@ -202,7 +202,9 @@ impl World {
             .topic(TOPIC)
             .is_some_and(|it| it.state == MirrorState::Failed(MirrorFault::Truncated))
         {
-            self.commit(commands::resync(&self.image, WHOLE, 0).expect("the mirror exists"));
+            let config =
+                milena_config::BrokerConfig::new(Default::default()).expect("the defaults are valid");
+            self.commit(commands::resync(&self.image, &config, WHOLE, 0).expect("the mirror exists"));
         }
     }
 

@@ -20,7 +20,6 @@ use super::{Consumed, json};
 pub enum RecordFormat {
     /// One JSON object a line.
     Json,
-    /// By template.
     Template(Vec<Piece>),
 }
 

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use milena_config::{BrokerConfig, Overrides};
+use milena_config::BrokerConfig;
 
 use super::removal::released;
 use super::{MirrorRefusal, in_state, is_protected, mirror_set, noted, point, promotion};
@@ -143,16 +143,10 @@ pub fn resume(image: &Image, selection: Selection<'_>, accepts_loss: bool, now_m
     Ok(decision)
 }
 
-/// Calls [`resync_with`] for brokers with default settings.
-pub fn resync(image: &Image, selection: Selection<'_>, now_ms: i64) -> Changed {
-    let config = BrokerConfig::new(Overrides::new()).expect("the defaults are valid");
-    resync_with(image, &config, selection, now_ms)
-}
-
 /// Makes failed topics equal to the source again. After a truncation their leaders cut off what the source has lost.
 /// Otherwise the copy is deleted, and the mirror begins another one; so it does for a topic that is named and was
 /// deleted here. A protected copy is refused.
-pub fn resync_with(image: &Image, config: &BrokerConfig, selection: Selection<'_>, now_ms: i64) -> Changed {
+pub fn resync(image: &Image, config: &BrokerConfig, selection: Selection<'_>, now_ms: i64) -> Changed {
     let mut decision = Decision::unchanged(Vec::new());
     let is_named = !selection.topics.is_empty();
     let adds_topics = find(image, selection.mirror)?.state != MirrorState::Promoted;

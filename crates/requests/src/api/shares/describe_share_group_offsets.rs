@@ -67,7 +67,7 @@ async fn describe(
         false => windows(group, starts, &ShareStates::default()),
     };
     let inspected =
-        shares.inspect_with(group, &windows.keys().copied().collect::<Vec<_>>(), include_in_flight).await;
+        shares.inspect(group, &windows.keys().copied().collect::<Vec<_>>(), include_in_flight).await;
     for topic in &mut topics {
         for partition in &mut topic.partitions {
             let id = (topic.topic_id, partition.partition_index);
