@@ -62,8 +62,10 @@ where
 {
     let variables: Vec<_> = variables.into_iter().collect();
     // A variable of another program may have any bytes.
-    let is_ignored =
-        |it: &(String, String)| interpret(vec![it.clone()]).is_ok_and(|it| it == Environment::default());
+    let without_any = interpret(Vec::new())?;
+    let is_ignored = |it: &(String, String)| {
+        it.0 == "HOME" || interpret(vec![it.clone()]).is_ok_and(|it| it == without_any)
+    };
     match variables.iter().find(|it| text::is_unreadable(&it.1) && !is_ignored(it)) {
         Some((name, _)) => Err(Invalid::Conflict(format!("{name} is not UTF-8")).into()),
         None => interpret(variables),

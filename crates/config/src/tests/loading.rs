@@ -456,9 +456,13 @@ fn start_warns_of_an_empty_secret_of_the_nodes() {
 
 #[test]
 fn variable_that_is_not_utf8_is_refused_unless_it_is_another_programs() {
-    for (name, is_refused) in
-        [("KAFKA_BROKER_RACK", true), ("CLUSTER_ID", true), ("KAFKA_LOG4J_OPTS", false), ("PWD", false)]
-    {
+    for (name, is_refused) in [
+        ("KAFKA_BROKER_RACK", true),
+        ("CLUSTER_ID", true),
+        ("KAFKA_HOME", false),
+        ("HOME", false),
+        ("PWD", false),
+    ] {
         let refusal = crate::environment::read(variables(&[(name, "Z\u{fffd}rich")])).err();
         assert_eq!(refusal.map(|it| it.to_string()), is_refused.then(|| format!("{name} is not UTF-8")));
     }
