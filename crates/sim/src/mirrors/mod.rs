@@ -202,8 +202,7 @@ impl World {
             .topic(TOPIC)
             .is_some_and(|it| it.state == MirrorState::Failed(MirrorFault::Truncated))
         {
-            let config =
-                milena_config::BrokerConfig::new(Default::default()).expect("the defaults are valid");
+            let config = BrokerConfig::new(Overrides::new()).expect("the defaults are valid");
             self.commit(commands::resync(&self.image, &config, WHOLE, 0).expect("the mirror exists"));
         }
     }
