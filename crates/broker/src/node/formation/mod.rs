@@ -1,7 +1,7 @@
 //! Forming and joining a cluster. A node with an empty directory asks the configured nodes for their state, and then
 //! forms a cluster with them or joins the existing one. A node with a used directory continues in its cluster.
 //!
-//! [`step`] decides what the responses mean; [`join_service`] answers the same question of others.
+//! [`verdict`] decides what the responses mean; [`join_service`] answers the same question of others.
 
 pub(crate) mod duplicate_node;
 pub(crate) mod former_addresses;
