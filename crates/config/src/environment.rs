@@ -61,10 +61,11 @@ where
     I: IntoIterator<Item = (String, String)>,
 {
     let variables: Vec<_> = variables.into_iter().collect();
-    // A variable of another program may have any bytes.
+    // A variable of another program may have any bytes. So may Java's properties, until a placeholder names one.
     let without_any = interpret(Vec::new())?;
     let is_ignored = |it: &(String, String)| {
-        it.0 == "HOME" || interpret(vec![it.clone()]).is_ok_and(|it| it == without_any)
+        let java = without_any.java.clone();
+        interpret(vec![it.clone()]).is_ok_and(|it| Environment { java, ..it } == without_any)
     };
     match variables.iter().find(|it| text::is_unreadable(&it.1) && !is_ignored(it)) {
         Some((name, _)) => Err(Invalid::Conflict(format!("{name} is not UTF-8")).into()),

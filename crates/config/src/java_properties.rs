@@ -4,6 +4,7 @@
 use std::fmt;
 
 use crate::Overrides;
+use crate::text::is_unreadable;
 
 /// Variables that Java itself or Kafka's start script reads options from; a later one wins.
 const VARIABLES: [&str; 10] = [
@@ -59,7 +60,7 @@ impl JavaProperties {
         self.get(ALLOWED_URLS).is_some_and(|all| all.split(',').any(|it| it == address.trim()))
     }
 
-    /// Replaces each `${name}` with its property; `None` if one is not set. `${{...}}` stays, as in Java.
+    /// Replaces each `${name}` with its property; `None` if one is not set or not UTF-8. `${{...}}` stays, as in Java.
     pub fn expand(&self, text: &str) -> Option<String> {
         let (mut expanded, mut rest) = (String::new(), text);
         while let Some((before, opened)) = rest.split_once("${") {
@@ -69,7 +70,7 @@ impl JavaProperties {
                 expanded.push_str(&rest[..rest.len() - after.len()]);
             } else {
                 expanded.push_str(before);
-                expanded.push_str(self.0.get(name)?);
+                expanded.push_str(self.get(name).filter(|it| !is_unreadable(it))?);
             }
             rest = after;
         }

@@ -461,9 +461,10 @@ fn variable_that_is_not_utf8_is_refused_unless_it_is_another_programs() {
         ("CLUSTER_ID", true),
         ("KAFKA_HOME", false),
         ("HOME", false),
-        ("PWD", false),
+        ("JAVA_TOOL_OPTIONS", false),
     ] {
-        let refusal = crate::environment::read(variables(&[(name, "Z\u{fffd}rich")])).err();
-        assert_eq!(refusal.map(|it| it.to_string()), is_refused.then(|| format!("{name} is not UTF-8")));
+        let read = crate::environment::read(variables(&[(name, "-Dtown=Z\u{fffd}rich")]));
+        let town = read.map(|it| it.java.expand("${town}")).map_err(|it| it.to_string());
+        assert_eq!(town, if is_refused { Err(format!("{name} is not UTF-8")) } else { Ok(None) });
     }
 }

@@ -8,7 +8,7 @@ use super::JaasModule;
 pub enum Placeholder {
     /// In a JAAS file.
     #[error(
-        "{0} refers to a system property that is not set or empty: for ${{NAME}}, add -DNAME=VALUE to KAFKA_OPTS"
+        "{0} refers to a system property that is not set, empty or not UTF-8: for ${{NAME}}, add -DNAME=VALUE to KAFKA_OPTS"
     )]
     NotSet(String),
     #[error(
