@@ -161,8 +161,10 @@ impl Cluster {
                 .filter_map(|(name, created)| {
                     let refusal = created.err()?;
                     // A Metadata response has no field for the message.
-                    let client = REQUESTER.try_with(String::clone).unwrap_or_else(|_| name.clone());
-                    Excess::of_refusal(&client, refusal.to_string()).inspect(excesses::note);
+                    if let Refusal::OverBudget(excess) = &refusal {
+                        let subject = REQUESTER.try_with(String::clone).unwrap_or_else(|_| name.clone());
+                        excesses::note(&Excess { subject, ..excess.clone() });
+                    }
                     Some((name, refusal.code()))
                 })
                 // Another request created the topic first, which is sufficient.

@@ -69,12 +69,6 @@ impl Budget {
         &self.setting()[PREFIX.len()..]
     }
 
-    /// The budget that has refused with this message.
-    pub fn of_message(message: &str) -> Option<Self> {
-        let (setting, _) = message.split_once(' ')?;
-        Self::of_setting(setting)
-    }
-
     /// What a refusal adds for this prefix. A team may be refused for what other teams use of `*`.
     pub fn advice_for(self, prefix: &str) -> &'static str {
         match self {
@@ -107,14 +101,10 @@ pub struct Excess {
 }
 
 impl Excess {
-    /// The excess behind the message of a refusal, if a budget has refused.
+    /// The excess behind the error message in a Kafka response, if a budget has refused.
     pub fn of_refusal(subject: &str, message: String) -> Option<Self> {
-        Some(Self {
-            budget: Budget::of_message(&message)?,
-            subject: subject.into(),
-            message,
-            is_refused: true,
-        })
+        let budget = Budget::of_setting(message.split_once(' ')?.0)?;
+        Some(Self { budget, subject: subject.into(), message, is_refused: true })
     }
 }
 

@@ -1,7 +1,7 @@
 //! Why a request is refused: one variant per reason, each with its Kafka error and Kafka's message.
 
 use milena_config::Invalid;
-use milena_config::budgets::Budget;
+use milena_config::budgets::Excess;
 use milena_wire::{ErrorCode, Uuid};
 use thiserror::Error;
 
@@ -115,6 +115,8 @@ pub enum Refusal {
     NullTopicConfigs(Vec<String>),
     #[error("{0}")]
     InvalidConfig(Invalid),
+    #[error("{}", .0.message)]
+    OverBudget(Excess),
     #[error("{0}")]
     InvalidBrokerConfig(Invalid),
     #[error(
@@ -222,9 +224,7 @@ impl Refusal {
     /// The error code a client gets.
     pub fn code(&self) -> ErrorCode {
         match self {
-            Self::InvalidConfig(Invalid::Conflict(text)) if Budget::of_message(text).is_some() => {
-                ErrorCode::PolicyViolation
-            }
+            Self::OverBudget(_) => ErrorCode::PolicyViolation,
             Self::InvalidTopicName(_) | Self::CollidingTopic { .. } => ErrorCode::InvalidTopicException,
             Self::TopicExists(_) => ErrorCode::TopicAlreadyExists,
             Self::ProhibitedTopic(_)

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use milena_config::budgets::{Budget, Budgets, Excess};
-use milena_config::{BrokerConfig, Invalid, Overrides, TopicConfig};
+use milena_config::{BrokerConfig, Overrides, TopicConfig};
 
 use crate::{Image, Record, Refusal, Resource, names};
 
@@ -56,7 +56,7 @@ impl<'a> BudgetCheck<'a> {
         for (name, change) in self.changes(&records[from..]) {
             if let Some(excess) = self.excesses(&name, &change).into_iter().find(|it| it.is_refused) {
                 records.truncate(from);
-                return Err(Refusal::InvalidConfig(Invalid::Conflict(excess.message)));
+                return Err(Refusal::OverBudget(excess));
             }
             self.count(&name, &change);
         }
