@@ -145,7 +145,7 @@ impl TierManager {
     /// Up to where each partition must be uploaded to have all that was written until now.
     async fn ends(&self, image: &Image) -> Vec<PartitionEnd> {
         let uploads = |it: &&Topic| {
-            tiers::may_upload(image, it.id)
+            !it.is_internal()
                 && TopicConfig::resolve(
                     &image.overrides(&Resource::Topic(it.name.to_string())),
                     &self.cluster.settings(),

@@ -223,7 +223,7 @@ impl Uploads {
 
     fn find_led(&mut self, image: &Image, timing: Timing) -> Vec<Uuid> {
         let (mut before, mut lacking) = (std::mem::take(&mut self.led), Vec::new());
-        for topic in image.topics().filter(|it| tiers::may_upload(image, it.id)) {
+        for topic in image.topics().filter(|it| !it.is_internal()) {
             let replicas = self.manager.partitions.of_topic(topic.id);
             let Some(folder) = image.tiers().folder_of(topic.id) else {
                 lacking.extend(replicas.first().filter(|it| it.config().uploads()).map(|_| topic.id));

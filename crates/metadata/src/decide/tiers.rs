@@ -58,11 +58,6 @@ pub fn set_store_id(image: &Image, drawn: Uuid) -> Decision<Uuid> {
     image.tiers().store_id().map_or_else(set, Decision::unchanged)
 }
 
-/// Whether a topic may have a folder.
-pub fn may_upload(image: &Image, topic: Uuid) -> bool {
-    image.topic_by_id(topic).is_some_and(|it| !it.is_internal())
-}
-
 /// Whether a topic has `remote.storage.enable`, for which brokers have no default.
 pub fn is_tiered(image: &Image, topic: &str) -> bool {
     let settings = image.overrides(&Resource::Topic(topic.to_owned()));
@@ -78,7 +73,7 @@ pub fn open_folders(
 ) -> Decision<()> {
     let lacking = topics.iter().filter_map(|id| image.topic_by_id(*id)).filter(|topic| {
         let overrides = image.overrides(&Resource::Topic(topic.name.to_string()));
-        may_upload(image, topic.id)
+        !topic.is_internal()
             && image.tiers().folder_of(topic.id).is_none()
             && TopicConfig::resolve(&overrides, config).uploads()
     });
