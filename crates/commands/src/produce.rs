@@ -55,7 +55,7 @@ pub struct ProduceArgs {
     /// Encode each value, which is JSON, with the latest schema of TOPIC-value or the one with this id.
     #[arg(long, value_name = "latest|ID", num_args = 0..=1, default_missing_value = "latest")]
     schema: Option<Choice>,
-    /// The same for keys and TOPIC-key.
+    /// Encode each key, which is JSON, with the latest schema of TOPIC-key or the one with this id.
     #[arg(long, value_name = "latest|ID", num_args = 0..=1, default_missing_value = "latest")]
     key_schema: Option<Choice>,
     /// Full name of the values' Protobuf message, unless it is the first of its file.

@@ -16,7 +16,7 @@ settings! { BrokerConfig part 6 SECURITY:
     /// SASL mechanism between Kafka's brokers. Without `milena.peer.secret`, nodes recognise each other by the login in its
     /// JAAS text.
     sasl_mechanism_inter_broker_protocol: "sasl.mechanism.inter.broker.protocol", Text = "GSSAPI", Any, PerBroker, Now;
-    /// The same for the listener of the controllers.
+    /// As `sasl.mechanism.inter.broker.protocol`, for the listener of the controllers.
     sasl_mechanism_controller_protocol: "sasl.mechanism.controller.protocol", Text = "GSSAPI", Any, ReadOnly, Now;
     /// Credentials in JAAS form; usually with a listener's and a mechanism's prefix.
     sasl_jaas_config: "sasl.jaas.config", Password = null, Any, PerBroker, Now;

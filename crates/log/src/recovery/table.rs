@@ -41,13 +41,13 @@ flaws! {
     RemovedBeginning,
     /// Another old segment is short or missing.
     MissingSegment,
-    /// The same, and its size is unknown.
+    /// Another old segment is missing, and its size is unknown.
     LostSegment,
     /// There is a gap, and no `segment-summary`.
     Gap,
-    /// The same in a compacted log.
+    /// A compacted log has a gap, and no `segment-summary`.
     CompactedGap,
-    /// The same after a loss of power.
+    /// A compacted log has such a gap after a loss of power.
     CompactedGapAfterPowerLoss,
     /// The log begins after the end of tiered storage.
     GapAfterTier,

@@ -32,8 +32,8 @@ const NO_HOST: &str = "0.0.0.0";
 pub enum BelowFloor {
     #[error(
         "node {node} runs a release that knows levels up to {newest}, and this one serves from level {floor} on: upgrade \
-         to 0.12.0 first, or stop all nodes and then start them with this release. The cluster's level and this node's \
-         records are unchanged",
+         to 0.12.0 first, or stop all nodes and then start them with this release. If the others run this release \
+         already, stop node {node} only. The cluster's level and this node's records are unchanged",
         floor = Level::FLOOR
     )]
     EarlierRelease { node: BrokerId, newest: Level },
