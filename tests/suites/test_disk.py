@@ -218,22 +218,21 @@ def test_leader_that_finds_rot_repairs_it(disks):
 @pytest.mark.full
 def test_single_broker_on_a_full_disk_answers_in_time(tmp_path):
     """Its metadata waits for room, and nobody else could go on: clients hear so, and everything goes on when there is room."""
-    broker = Broker(tmp_path, {"offsets.commit.timeout.ms": "1000"})
+    broker = Broker(tmp_path, {"offsets.commit.timeout.ms": "1000", "offset.metadata.max.bytes": "32000"})
     broker.data.mkdir()
     why = mounted(broker.data, "-t", "tmpfs", "-o", "size=64m", "none")
     if why:
         pytest.skip(why)
-    numbers = iter(range(1, 100_000))
 
-    def create(peer, name):
-        topic = {"name": name, "num_partitions": 1, "replication_factor": 1, "assignments": [], "configs": []}
+    def create(peer, name, partitions=1):
+        topic = {"name": name, "num_partitions": partitions, "replication_factor": 1, "assignments": [], "configs": []}
         return peer.ask("CreateTopics", 4, topics=[topic], timeout_ms=1_000, validate_only=False)["topics"][0]
 
-    def commit(peer, offset):
-        partition = {"partition_index": 0, "committed_offset": offset, "committed_leader_epoch": -1, "committed_metadata": "m" * 4000}
+    def commit(peer, offset, metadata=""):
+        partition = {"committed_offset": offset, "committed_leader_epoch": -1, "committed_metadata": metadata}
         answer = peer.ask(
             "OffsetCommit", 7, group_id="g", generation_id_or_member_epoch=-1, member_id="", group_instance_id=None,
-            topics=[{"name": "kept", "partitions": [partition]}],
+            topics=[{"name": "kept", "partitions": [partition | {"partition_index": it} for it in range(16)]}],
         )
         return answer["topics"][0]["partitions"][0]["error_code"]
 
@@ -254,7 +253,7 @@ def test_single_broker_on_a_full_disk_answers_in_time(tmp_path):
     try:
         with broker:
             with Peer(broker.address) as peer:
-                assert create(peer, "kept")["error_code"] == 0
+                assert create(peer, "kept", 16)["error_code"] == 0
                 assert wire.produce(peer, "kept", wire.batch())["error_code"] == 0
                 until(lambda: commit(peer, 0) == 0, "nobody coordinates")
                 fill(broker.data)
@@ -263,27 +262,24 @@ def test_single_broker_on_a_full_disk_answers_in_time(tmp_path):
                 fill(broker.data)
                 # There may be room for the decision, and none for the directory.
                 squeezed = in_time(lambda: create(peer, "squeezed"))["error_code"]
-                last, code = 0, 0
-                while code == 0:
-                    fill(broker.data)
-                    offset = next(numbers)
-                    code = in_time(lambda: commit(peer, offset))
-                    last = last if code else offset
-                assert code == COORDINATOR_NOT_AVAILABLE
+                fill(broker.data)
+                # After a failed write the broker deletes its copy of the applied state, and the Raft log gets that room.
+                # This commit needs more, and all later entries wait behind it.
+                assert in_time(lambda: commit(peer, 1, "m" * 32_000)) == COORDINATOR_NOT_AVAILABLE
                 assert in_time(lambda: wire.produce(peer, "kept", wire.batch()))["error_code"] == KAFKA_STORAGE_ERROR
                 refused = in_time(lambda: create(peer, "refused"))
                 assert refused["error_code"] == REQUEST_TIMED_OUT and "the disk of this broker is full" in refused["error_message"]
                 # Java's idempotent producers cannot look for a coordinator: they would fail for good.
                 assert in_time(lambda: begin(peer, None)) == COORDINATOR_LOAD_IN_PROGRESS
                 assert in_time(lambda: begin(peer, "t")) == COORDINATOR_NOT_AVAILABLE
-                assert in_time(lambda: committed(peer)) == last
+                assert in_time(lambda: committed(peer)) == 0
                 assert in_time(lambda: wire.fetch(peer, "kept", 0))["responses"][0]["partitions"][0]["error_code"] == 0
             until(lambda: said(broker, "no room for metadata, waiting for some"), "it does not say what it waits for")
             assert broker.alive()
             (broker.data / "somebody-elses").unlink()
             with Peer(broker.address) as peer:
                 # What was not answered with success may have happened all the same.
-                until(lambda: commit(peer, last + 2) == 0 and committed(peer) == last + 2, lambda: committed(peer))
+                until(lambda: commit(peer, 2) == 0 and committed(peer) == 2, lambda: committed(peer))
                 until(lambda: wire.produce(peer, "kept", wire.batch())["error_code"] == 0, "it takes no records")
                 until(lambda: begin(peer, None) == 0 and begin(peer, "t") == 0, "no producer can begin")
                 if squeezed == 0:
