@@ -1,79 +1,45 @@
 //! Tests the simulations: injects a known bug and runs seeds until one detects it.
+//!
+//! Each function but [`hunt`] runs one seed of a simulation, and returns what its oracles have noticed.
 
 use milena_bug_switches::{Bug, with};
 
-use crate::groups;
-use crate::transactions::{self, STEPS};
-use crate::{Incidents, Mode, Options, Plan, Violation, run};
+use crate::{Incidents, Mode, Options, Plan};
 
-/// How an injected bug was detected.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Found {
-    /// Seeds that were run, the one that noticed included.
-    pub seeds: u64,
-    /// What it noticed.
-    pub violation: Violation,
+/// The first of the seeds in which `run` notices the bug, and how.
+pub fn hunt(
+    bug: Bug,
+    seeds: impl IntoIterator<Item = u64>,
+    run: impl Fn(u64) -> Option<String>,
+) -> Option<(u64, String)> {
+    seeds.into_iter().find_map(|seed| Some((seed, with(Some(bug), || run(seed))?)))
 }
 
-/// Runs seeds from 1 on, at most `limit`, with the bug injected; `None` if none of them notices.
-pub fn hunt(bug: Bug, mode: Mode, limit: u64, events: u64) -> Option<Found> {
-    let options = Options { mode, trace: false };
-    (1..=limit).find_map(|seed| {
-        let report = with(Some(bug), || run(&Plan::of(seed, events), &options));
-        report.violation.map(|violation| Found { seeds: seed, violation })
-    })
+pub fn partitions(plan: &Plan, mode: Mode) -> Option<String> {
+    crate::run(plan, &Options { mode, trace: false }).violation.map(|it| it.what)
 }
 
-/// As [`hunt`], in the simulation of transactions: the seeds that were run, and what was noticed.
-pub fn hunt_in_transactions(bug: Bug, limit: u64) -> Option<(u64, String)> {
-    (1..=limit).find_map(|seed| {
-        let outcome = with(Some(bug), || transactions::run(seed, STEPS));
-        outcome.violation.map(|what| (seed, what))
-    })
+pub fn transactions(seed: u64) -> Option<String> {
+    crate::transactions::run(seed, crate::transactions::STEPS).violation
 }
 
-/// As [`hunt`], in the simulation of the quorum alone.
 #[cfg(feature = "openraft")]
-pub fn hunt_in_quorum(bug: Bug, limit: u64) -> Option<(u64, String)> {
-    (1..=limit).find_map(|seed| {
-        let outline = with(Some(bug), || crate::quorum::run(seed, false, Incidents::default()));
-        outline.violation.map(|what| (seed, what))
-    })
+pub fn quorum(seed: u64) -> Option<String> {
+    crate::quorum::run(seed, false, Incidents::default()).violation
 }
 
-/// As [`hunt`], in the simulation of groups.
-pub fn hunt_in_groups(bug: Bug, mode: Mode, limit: u64) -> Option<(u64, String)> {
-    (1..=limit).find_map(|seed| {
-        let outcome = with(Some(bug), || groups::run(seed, groups::STEPS, mode, Incidents::default()));
-        outcome.violation.map(|what| (seed, what))
-    })
+pub fn groups(seed: u64, mode: Mode) -> Option<String> {
+    crate::groups::run(seed, crate::groups::STEPS, mode, Incidents::default()).violation
 }
 
-/// As [`hunt`], in the simulation of streams groups.
-pub fn hunt_in_streams(bug: Bug, limit: u64) -> Option<(u64, String)> {
-    (1..=limit).find_map(|seed| {
-        let outcome = with(Some(bug), || crate::streams::run(seed, Incidents::default()));
-        outcome.violation.map(|what| (seed, what))
-    })
+pub fn streams(seed: u64) -> Option<String> {
+    crate::streams::run(seed, Incidents::default()).violation
 }
 
-/// As [`hunt`], in the simulation of the consumer protocol.
-pub fn hunt_in_consumers(bug: Bug, limit: u64) -> Option<(u64, String)> {
-    (1..=limit).find_map(|seed| {
-        let outcome = with(Some(bug), || crate::consumers::run(seed, Incidents::default()));
-        outcome.violation.map(|what| (seed, what))
-    })
+pub fn consumers(seed: u64) -> Option<String> {
+    crate::consumers::run(seed, Incidents::default()).violation
 }
 
-/// As [`hunt`], in the simulation of share groups.
-pub fn hunt_in_shares(bug: Bug, limit: u64) -> Option<(u64, String)> {
-    (1..=limit).find_map(|seed| {
-        let outcome = with(Some(bug), || crate::shares::run(seed, Incidents::default()));
-        outcome.violation.map(|what| (seed, what))
-    })
-}
-
-/// As [`hunt`], in these seeds of the simulation of mirrors.
-pub fn hunt_in_mirrors(bug: Bug, mut seeds: std::ops::RangeInclusive<u64>) -> Option<(u64, String)> {
-    seeds.find_map(|seed| with(Some(bug), || crate::mirrors::run(seed)).err().map(|what| (seed, what)))
+pub fn shares(seed: u64) -> Option<String> {
+    crate::shares::run(seed, Incidents::default()).violation
 }

@@ -9,17 +9,16 @@ use milena_partition::{
     LogBounds, Position, Producers, ReplicaState, Reply,
 };
 use milena_records::{BatchHeader, LeaderEpoch, Offset, ProducerEpoch, ProducerId, TransactionResult};
-use milena_sim::hunt::{
-    hunt, hunt_in_consumers, hunt_in_groups, hunt_in_shares, hunt_in_streams, hunt_in_transactions,
-};
-use milena_sim::{Mode, Options, Plan, run};
+use milena_sim::{Mode, Plan, hunt};
+
+use crate::noticing::{assert_noticed, noticed};
 
 /// Seeds that a mistake may take to be noticed.
 const LIMIT: u64 = 150;
 
 #[test]
 fn the_simulator_notices_mistakes_that_lost_data_elsewhere() {
-    let noticed = [
+    let bugs = [
         Bug::TruncateToHighWatermark,
         Bug::SkipDivergenceCheck,
         Bug::KeepEmptyEpoch,
@@ -42,28 +41,20 @@ fn the_simulator_notices_mistakes_that_lost_data_elsewhere() {
         Bug::TrustBatchOffsets,
         Bug::CommitUnflushed,
     ];
-    let unnoticed: Vec<Bug> =
-        noticed.into_iter().filter(|bug| hunt(*bug, Mode::Model, LIMIT, 100_000).is_none()).collect();
-    assert_eq!(unnoticed, []);
+    assert_noticed(&bugs, LIMIT, |seed| hunt::partitions(&Plan::of(seed, 100_000), Mode::Model));
 }
 
 #[test]
 fn the_simulator_notices_mistakes_of_a_journal() {
-    let options = Options { mode: Mode::Model, trace: false };
-    for mistake in [Bug::KeepJournalOfChangedLog, Bug::TrimJournalBeforeSync] {
-        let mut plans =
-            (1..=10 * LIMIT).map(|seed| Plan::of(seed, 100_000)).filter(|it| it.flushes_each_batch);
-        let noticed = with(Some(mistake), || {
-            plans.find_map(|plan| run(&plan, &options).violation.map(|it| (plan.seed, it.what)))
-        });
-        println!("{mistake:?}: {noticed:?}");
-        assert!(noticed.is_some(), "{mistake:?}");
-    }
+    assert_noticed(&[Bug::KeepJournalOfChangedLog, Bug::TrimJournalBeforeSync], 10 * LIMIT, |seed| {
+        let plan = Plan::of(seed, 100_000);
+        plan.flushes_each_batch.then(|| hunt::partitions(&plan, Mode::Model))?
+    });
 }
 
 #[test]
 fn the_simulation_of_transactions_notices_mistakes_that_lost_transactions_elsewhere() {
-    let noticed = [
+    let bugs = [
         Bug::EndTxnWithoutEpochBump,
         Bug::SkipTxnVerification,
         Bug::MatchMarkersByIdOnly,
@@ -74,14 +65,12 @@ fn the_simulation_of_transactions_notices_mistakes_that_lost_transactions_elsewh
         Bug::KeepDecisionInMemory,
         Bug::AcceptLateMarker,
     ];
-    let unnoticed: Vec<Bug> =
-        noticed.into_iter().filter(|bug| hunt_in_transactions(*bug, LIMIT).is_none()).collect();
-    assert_eq!(unnoticed, []);
+    assert_noticed(&bugs, LIMIT, hunt::transactions);
 }
 
 #[test]
 fn the_simulation_of_streams_groups_notices_each_rule_that_is_taken_back() {
-    let noticed = [
+    let bugs = [
         Bug::AcceptCommitForForeignTask,
         Bug::AssignTaskTwiceInProcess,
         Bug::FreeTaskWithoutAcknowledgement,
@@ -89,14 +78,12 @@ fn the_simulation_of_streams_groups_notices_each_rule_that_is_taken_back() {
         Bug::ShutDownUntilEmpty,
         Bug::BalanceThreadsOnly,
     ];
-    let unnoticed: Vec<Bug> =
-        noticed.into_iter().filter(|bug| hunt_in_streams(*bug, LIMIT).is_none()).collect();
-    assert_eq!(unnoticed, []);
+    assert_noticed(&bugs, LIMIT, hunt::streams);
 }
 
 #[test]
 fn the_simulation_of_consumer_groups_notices_each_rule_that_is_taken_back() {
-    let noticed = [
+    let bugs = [
         Bug::AssignOwnedPartition,
         Bug::RevokeWithoutAcknowledgement,
         Bug::AcceptCommitOfEarlierEpoch,
@@ -107,14 +94,12 @@ fn the_simulation_of_consumer_groups_notices_each_rule_that_is_taken_back() {
         Bug::FenceMemberAfterLostResponse,
         Bug::DropClassicAssignments,
     ];
-    let unnoticed: Vec<Bug> =
-        noticed.into_iter().filter(|bug| hunt_in_consumers(*bug, LIMIT).is_none()).collect();
-    assert_eq!(unnoticed, []);
+    assert_noticed(&bugs, LIMIT, hunt::consumers);
 }
 
 #[test]
 fn the_simulation_of_share_groups_notices_each_rule_that_is_taken_back() {
-    let noticed = [
+    let bugs = [
         Bug::ConfirmShareAckBeforeStored,
         Bug::AcceptWriteOfDeposedLeader,
         Bug::MergeGapIntoNextRange,
@@ -139,22 +124,18 @@ fn the_simulation_of_share_groups_notices_each_rule_that_is_taken_back() {
         Bug::KeepBlockedRecordsInWindow,
         Bug::ExpireDelayedRecords,
     ];
-    let unnoticed: Vec<Bug> =
-        noticed.into_iter().filter(|bug| hunt_in_shares(*bug, LIMIT).is_none()).collect();
-    assert_eq!(unnoticed, []);
+    assert_noticed(&bugs, LIMIT, hunt::shares);
 }
 
 #[test]
-fn the_simulation_of_groups_notices_a_commit_that_is_fenced_too_early() {
-    let found = hunt_in_groups(Bug::FenceCommitOnlyWhenProposed, Mode::Model, LIMIT).expect("it is noticed");
-    assert!(found.1.contains("which is no member, took effect"), "{found:?}");
-}
-
-#[test]
-fn the_simulation_of_groups_notices_offsets_that_are_acknowledged_or_expired_without_right() {
-    for (bug, how) in [(Bug::AckFailedCommit, "is acknowledged"), (Bug::ExpireOffsetsInUse, "is in use")] {
-        let found = hunt_in_groups(bug, Mode::Model, LIMIT).expect("it is noticed");
-        assert!(found.1.contains(how), "{found:?}");
+fn the_simulation_of_groups_notices_offsets_that_are_stored_acknowledged_or_expired_without_right() {
+    for (bug, how) in [
+        (Bug::FenceCommitOnlyWhenProposed, "which is no member, took effect"),
+        (Bug::AckFailedCommit, "is acknowledged"),
+        (Bug::ExpireOffsetsInUse, "is in use"),
+    ] {
+        let found = noticed(bug, LIMIT, |seed| hunt::groups(seed, Mode::Model)).expect("it is noticed");
+        assert!(found.contains(how), "{found:?}");
     }
 }
 

@@ -6,6 +6,7 @@ mod handling;
 mod levels;
 mod liveness;
 mod mirrors;
+mod noticing;
 mod openraft;
 mod seeds;
 mod tiers;

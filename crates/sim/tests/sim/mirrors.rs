@@ -42,10 +42,7 @@ fn each_rule_that_is_taken_back_is_noticed() {
         (Bug::PromoteIncompleteCopy, "the promotion has"),
         (Bug::PromoteChangedSource, "the promotion has lost"),
     ] {
-        // Few seeds have a change of the leader right after a skip.
-        let first = if bug == Bug::ReuseSkippedOffsets { 519 } else { 1 };
-        let found = milena_sim::hunt::hunt_in_mirrors(bug, first..=first + 1_000);
-        println!("{bug:?}: {found:?}");
-        assert!(found.as_ref().is_some_and(|(_, what)| what.contains(how)), "{bug:?}: {found:?}");
+        let found = crate::noticing::noticed(bug, 1_000, |seed| milena_sim::mirrors::run(seed).err());
+        assert!(found.as_ref().is_some_and(|what| what.contains(how)), "{bug:?}: {found:?}");
     }
 }

@@ -112,7 +112,6 @@ fn the_same_seed_gives_the_same_run() {
 #[test]
 fn mistakes_of_the_quorum_are_noticed() {
     use milena_bug_switches::Bug;
-    use milena_sim::hunt::hunt_in_quorum;
 
     // An entry that is lost after it was counted shows in more than one way.
     let lost = ["given away twice", "applies another command", "no agreement"];
@@ -121,7 +120,8 @@ fn mistakes_of_the_quorum_are_noticed() {
         (Bug::AckEntryBeforeSync, &lost),
         (Bug::SkipRaftLogSync, &["cannot read what it wrote"]),
     ] {
-        let (_, what) = hunt_in_quorum(bug, 300).unwrap_or_else(|| panic!("{bug:?} is not noticed"));
+        let what = crate::noticing::noticed(bug, 300, milena_sim::hunt::quorum)
+            .unwrap_or_else(|| panic!("{bug:?} is not noticed"));
         assert!(how.iter().any(|how| what.contains(how)), "{bug:?}: {what}");
     }
 }

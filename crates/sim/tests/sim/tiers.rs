@@ -39,11 +39,8 @@ fn each_rule_that_is_taken_back_is_noticed() {
         (Bug::CompactUncommitted, "another table"),
     ];
     missed.retain(|(bug, how)| {
-        let notices = |seed: &u64| {
-            milena_bug_switches::with(Some(*bug), || milena_sim::tiers::run(*seed))
-                .is_err_and(|it| it.contains(how))
-        };
-        (1..300).find(notices).inspect(|seed| println!("{bug:?}: seed {seed}")).is_none()
+        let run = |seed| milena_sim::tiers::run(seed).err().filter(|it| it.contains(how));
+        crate::noticing::noticed(*bug, 299, run).is_none()
     });
     assert_eq!(missed, []);
 }

@@ -35,7 +35,7 @@ impl File for MemoryFile {
     fn write_at(&self, pieces: &[IoSlice<'_>], position: u64) -> io::Result<usize> {
         let mut state = MemoryFs::lock(&self.fs);
         let allowance = state.change()?;
-        let mut bytes: Vec<u8> = pieces.iter().flat_map(|piece| piece.iter().copied()).collect();
+        let mut bytes = Vec::from_iter(pieces.iter().map(|piece| &**piece)).concat();
         let error = match allowance {
             WriteAllowance::Go => None,
             WriteAllowance::Partly(stored, error) => {

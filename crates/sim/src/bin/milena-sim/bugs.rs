@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-use milena_sim::{hunt, liveness, tiers};
+use milena_sim::{Plan, hunt, liveness, mirrors, tiers};
 
 use crate::arguments::{Arguments, World};
 
@@ -32,25 +32,20 @@ pub(crate) fn hunt_bugs(only: &str, arguments: &Arguments) -> ExitCode {
 
 /// After how many seeds a mistake was noticed, and how.
 fn hunted(bug: milena_bug_switches::Bug, arguments: &Arguments) -> Option<(u64, String)> {
-    let (mode, seeds) = (arguments.mode, arguments.seeds);
-    let first_failure = |run: fn(u64) -> Result<(), String>| {
-        (1..=seeds).find_map(|seed| Some((seed, milena_bug_switches::with(Some(bug), || run(seed)).err()?)))
+    let run = |seed| match arguments.world {
+        World::Partitions => hunt::partitions(&Plan::of(seed, arguments.events), arguments.mode),
+        World::Transactions => hunt::transactions(seed),
+        World::Groups => hunt::groups(seed, arguments.mode),
+        World::Consumers => hunt::consumers(seed),
+        World::Streams => hunt::streams(seed),
+        World::Shares => hunt::shares(seed),
+        World::Mirrors => mirrors::run(seed).err(),
+        World::Tiers => tiers::run(seed).err(),
+        World::Distance => liveness::run_at_a_distance(seed).err(),
+        #[cfg(feature = "openraft")]
+        World::Quorum => hunt::quorum(seed),
+        #[cfg(feature = "openraft")]
+        World::Networks => crate::runs::on_networks(seed, false).err(),
     };
-    match arguments.world {
-        World::Partitions => {
-            hunt::hunt(bug, mode, seeds, arguments.events).map(|it| (it.seeds, it.violation.what))
-        }
-        World::Transactions => hunt::hunt_in_transactions(bug, seeds),
-        World::Groups => hunt::hunt_in_groups(bug, mode, seeds),
-        World::Consumers => hunt::hunt_in_consumers(bug, seeds),
-        World::Streams => hunt::hunt_in_streams(bug, seeds),
-        World::Shares => hunt::hunt_in_shares(bug, seeds),
-        World::Mirrors => hunt::hunt_in_mirrors(bug, 1..=seeds),
-        World::Tiers => first_failure(tiers::run),
-        World::Distance => first_failure(liveness::run_at_a_distance),
-        #[cfg(feature = "openraft")]
-        World::Quorum => hunt::hunt_in_quorum(bug, seeds),
-        #[cfg(feature = "openraft")]
-        World::Networks => first_failure(|seed| crate::runs::on_networks(seed, false)),
-    }
+    hunt::hunt(bug, 1..=arguments.seeds, run)
 }
