@@ -89,17 +89,6 @@ def run(chosen, out, workers):
     return results | dict.fromkeys(lost, ("FAIL", "it has no result"))
 
 
-def repeat(results, known, out):
-    """Many clusters share the machine, and Apache's tests have time limits. So a failure gets a second, calmer run."""
-    failed = [it for it, (verdict, why) in results.items() if verdict == "FAIL" and not known.expects(it, why)]
-    methods = {verdicts.method_of(it) for it in failed if not it.startswith("worker.") and not it.endswith(".class")}
-    again = run([it for method in sorted(methods) for it in named(method)], out / "second", 2)
-    for name in failed:
-        if name in again and (again[name][0] == "pass" or known.expects(name, again[name][1])):
-            print(f"failed in its first run only: {name}: {results[name][1][:200]}")
-            results[name] = again[name]
-
-
 def main(part, words):
     """Runs the part, or else what the words name."""
     out = pathlib.Path(tempfile.mkdtemp(prefix="milena-apache-"))
@@ -108,8 +97,6 @@ def main(part, words):
     whole = [(release, name, ".*") for of, release, name in classes() if of == part and not known.leaves_out(name)]
     chosen = [it for word in words for it in named(word)] or whole
     results = run(chosen, out, min(WORKERS, len(chosen)) if words else WORKERS)
-    if not words:
-        repeat(results, known, out)
     faults = list(known.faults_of(results))
     if not words and KIND != "apache":
         faults += known.faults_of_part(part, results, [it[1] for it in whole], [it[2] for it in classes()], JARS)
