@@ -4,6 +4,7 @@ import contextlib
 import json
 import os
 import pathlib
+import socket
 import time
 import urllib.request
 
@@ -43,12 +44,19 @@ class Cluster:
         print(self.compose("logs", "--no-color", "--tail", "40"))
 
 
+def wait_for_ports():
+    """Linux also gives these two to outgoing connections, and keeps one for a minute after its connection has ended."""
+    for port in (39092, 49092):
+        until(lambda: socket.create_server(("127.0.0.1", port)), f"port {port} is taken", ignoring=OSError).close()
+
+
 @contextlib.contextmanager
 def started(engine, file, *flags, overrides=()):
     """The cluster of a compose file, healthy; gone afterwards with its volumes."""
     cluster = Cluster(engine, file, *overrides)
     cluster.compose("down", "-v")
     try:
+        wait_for_ports()
         began = time.monotonic()
         cluster.compose("up", "-d", *flags)
         for number in (1, 2, 3):
