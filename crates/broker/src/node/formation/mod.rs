@@ -1,18 +1,18 @@
 //! Forming and joining a cluster. A node with an empty directory asks the configured nodes for their state, and then
 //! forms a cluster with them or joins the existing one. A node with a used directory continues in its cluster.
 //!
-//! [`verdict`] decides what the responses mean; [`join_service`] answers the same question of others.
+//! [`next_step`] decides what the responses mean; [`join_service`] answers the same question of others.
 
 pub(crate) mod duplicate_node;
 pub(crate) mod former_addresses;
 pub(crate) mod growth;
 pub(crate) mod join_service;
+mod next_step;
+#[cfg(test)]
+mod next_step_tests;
 mod own_port;
 mod peering;
 mod readmission;
-mod verdict;
-#[cfg(test)]
-mod verdict_tests;
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -32,9 +32,9 @@ use tokio::time::Instant;
 use tracing::{info, warn};
 
 pub(crate) use join_service::{JoinService, StartState};
+pub use next_step::Refusal;
+pub(crate) use next_step::{Answer, FormationStep, NewNode, judge, list};
 pub(crate) use peering::Peering;
-pub use verdict::Refusal;
-pub(crate) use verdict::{Answer, FormationStep, NewNode, judge, list};
 
 /// Longest wait for one node's response.
 const TIMEOUT: Duration = Duration::from_secs(1);
@@ -229,7 +229,7 @@ async fn ask_until_decided(
         answers.extend(duplicate_node::incumbent(me, &answers, &peering.join_service.security).await);
         may_found &=
             !answers.iter().any(|it| it.response.as_ref().is_ok_and(|it| it.stage() == Stage::Formed));
-        let (step, unheard) = (judge(me, &answers)?, verdict::unheard(me, &answers));
+        let (step, unheard) = (judge(me, &answers)?, next_step::unheard(me, &answers));
         let unrelated = match start {
             Start::Emptied(Some(former)) => missing_relation(former, &answers, peering).await,
             _ => None,
