@@ -242,7 +242,7 @@ fn transactions_topic(state: &State) -> Outcome<InternalTopic> {
 /// counted from the last epoch of an imported cluster.
 fn coordinator_epoch(state: &State) -> i32 {
     let term = i32::try_from(state.coordinator_term).unwrap_or(i32::MAX);
-    term.saturating_add(state.image.imported_coordinator_epoch()).saturating_add(1)
+    term.saturating_add(state.image.imported_coordinator_epoch().unwrap_or(0)).saturating_add(1)
 }
 
 fn status(state: milena_txn::State) -> Status {

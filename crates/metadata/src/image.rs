@@ -43,6 +43,7 @@ pub struct Image {
     pub(crate) tiers: Tiers,
     pub(crate) registry: crate::registry::RegistryStage,
     pub(crate) import_notes: OrdMap<Arc<str>, Arc<str>>,
+    pub(crate) imported_coordinator_epoch: Option<i32>,
     pub(crate) founding: Option<Founding>,
     pub(crate) late_founders: OrdSet<BrokerId>,
     pub(crate) lost_ends: OrdMap<(Uuid, i32), LostEnd>,

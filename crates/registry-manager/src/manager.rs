@@ -7,7 +7,6 @@ use futures_util::future::BoxFuture;
 use milena_cluster::{Cluster, raft_status};
 use milena_config::HttpApi;
 use milena_metadata::decide::registry::found;
-use milena_metadata::records::IMPORTED_COORDINATOR_EPOCH;
 use milena_registry::api::{self, Need, Outcome, Recency};
 use milena_registry::stored::record::Kind;
 use milena_registry::{Code, Policy, Refusal, Registry, transfer};
@@ -87,7 +86,7 @@ impl RegistryManager {
         let (image, config) = (self.cluster.committed.image(), self.cluster.settings());
         let is_mirrored =
             image.topic(transfer::TOPIC).is_some_and(|it| image.mirrors().topic(it.id).is_some());
-        let is_foreign = is_mirrored || image.import_note(IMPORTED_COORDINATOR_EPOCH).is_some();
+        let is_foreign = is_mirrored || image.imported_coordinator_epoch().is_some();
         (config.registry_awaits_import()
             || !HttpApi::Registry.is_set(&config)
             || (is_foreign && !config.is_set("milena.registry.awaits.import")))

@@ -83,7 +83,7 @@ struct Sending {
 
 /// The term, counted from the last epoch of an imported Apache Kafka.
 pub(super) fn coordinator_epoch(image: &Image, term: u64) -> i32 {
-    i32::try_from(term).unwrap_or(i32::MAX).saturating_add(image.imported_coordinator_epoch())
+    i32::try_from(term).unwrap_or(i32::MAX).saturating_add(image.imported_coordinator_epoch().unwrap_or(0))
 }
 
 impl MarkerSender {

@@ -13,7 +13,7 @@ use std::cmp::Reverse;
 use milena_config::BrokerConfig;
 use milena_levels::Level;
 use milena_metadata::decide::{Decision, features};
-use milena_metadata::records::{IMPORT_STAGE, IMPORTED_COORDINATOR_EPOCH, NoteSet};
+use milena_metadata::records::{IMPORT_STAGE, NoteSet};
 use milena_metadata::{BrokerId, Image, Record};
 use milena_transfer::Access;
 use serde::Serialize;
@@ -84,7 +84,7 @@ pub fn next(image: &Image, me: &Participant<'_>) -> Result<Step, Refusal> {
             let formatted = features::format(image, me.cluster_id, Level::NEWEST).records;
             Step::Propose(formatted.into_iter().chain([stage(REPORTING), own_report()]).collect())
         }
-        None if image.import_note(IMPORTED_COORDINATOR_EPOCH).is_none() => return Err(Refusal::FoundedEmpty),
+        None if image.imported_coordinator_epoch().is_none() => return Err(Refusal::FoundedEmpty),
         Some(REPORTING) => match by_node::<NodeReport>(image, REPORT)? {
             reports if reports.get(&me.id) != Some(me.report) => Step::Propose(vec![own_report()]),
             reports => decide_or_wait(reports, me),
@@ -141,7 +141,7 @@ pub fn load(image: &Image, plan: &Plan) -> Result<Decision<bool>, Refusal> {
     records
         .extend(plan.suppliers.iter().map(|(node, partitions)| set(&format!("{SUPPLY}{node}"), partitions)));
     records.extend(plan.has_acls.then(|| set(HAD_ACLS, &true)));
-    records.push(set(IMPORTED_COORDINATOR_EPOCH, &plan.coordinator_epoch));
+    records.push(NoteSet::ImportedCoordinatorEpoch(plan.coordinator_epoch).into());
     records.extend([set(BROKERS, &plan.brokers), stage(SUPPLYING)]);
     Ok(Decision { records, answer: true })
 }

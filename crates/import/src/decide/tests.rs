@@ -175,7 +175,10 @@ fn last_broker_in_sync_is_awaited_and_leads_although_unclean_elections_are_allow
     let elected = last(&cluster);
     assert_eq!((elected.leader, elected.leader_epoch.0, elected.recovering), (Some(BrokerId(3)), 8, false));
     cluster.apply(&steps::end(&cluster.image, &[]).unwrap().records);
-    assert_eq!(cluster.image.import_notes().collect::<Vec<_>>(), [("coordinator.epoch", "0")]);
+    assert_eq!(
+        (cluster.image.import_notes().count(), cluster.image.imported_coordinator_epoch()),
+        (0, Some(0))
+    );
 }
 
 #[test]

@@ -32,7 +32,7 @@ pub use feature::{
     ADDRESS_RANGES, ELR_VERSION, GROUP_VERSION, METADATA_4_4, METADATA_VERSION, SHARE_VERSION,
     STREAMS_VERSION,
 };
-pub use note::{IMPORT_STAGE, IMPORTED_COORDINATOR_EPOCH};
+pub use note::IMPORT_STAGE;
 
 use bytes::Bytes;
 use milena_levels::Level;

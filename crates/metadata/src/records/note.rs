@@ -13,9 +13,8 @@ use crate::{BrokerId, Image};
 
 /// Key of the note that exists from the first command of an import until every broker has taken up its partitions.
 pub const IMPORT_STAGE: &str = "stage";
-/// Key of the note that stays after an import, with [`Image::imported_coordinator_epoch`].
-pub const IMPORTED_COORDINATOR_EPOCH: &str = "coordinator.epoch";
 
+const IMPORTED_EPOCH: &str = "coordinator.epoch";
 const FOUNDING: &str = "founding";
 const LATE_FOUNDER: &str = "founding.late.";
 const LOST_END: &str = "lost-end.";
@@ -29,6 +28,8 @@ pub enum NoteSet {
         key: String,
         value: Option<String>,
     },
+    /// See [`Image::imported_coordinator_epoch`]. It stays after the import.
+    ImportedCoordinatorEpoch(i32),
     /// The identity of the cluster's history.
     Founding(Founding),
     /// Whether the cluster was founded without this voter, which has not come since.
@@ -51,6 +52,7 @@ impl NoteSet {
     fn key(&self) -> String {
         match self {
             Self::Import { key, .. } => key.clone(),
+            Self::ImportedCoordinatorEpoch(_) => IMPORTED_EPOCH.to_owned(),
             Self::Founding(_) => FOUNDING.to_owned(),
             Self::LateFounder { id, .. } => format!("{LATE_FOUNDER}{id}"),
             Self::LostEnd(LostEnd { topic, index, .. }) | Self::LostEndHandled { topic, index } => {
@@ -66,6 +68,7 @@ impl NoteSet {
     fn value(&self) -> Option<String> {
         match self {
             Self::Import { value, .. } => value.clone(),
+            Self::ImportedCoordinatorEpoch(epoch) => Some(epoch.to_string()),
             Self::Founding(founding) => Some(founding.to_string()),
             Self::LateFounder { is_awaited, .. } => is_awaited.then(String::new),
             Self::LostEnd(it) => Some(format!("{} {}", it.leader_epoch.0, it.end.0)),
@@ -80,6 +83,8 @@ impl NoteSet {
     fn parse(key: &str, value: Option<&str>) -> Option<Self> {
         Some(if key == FOUNDING {
             Self::Founding(value?.parse().ok()?)
+        } else if key == IMPORTED_EPOCH {
+            Self::ImportedCoordinatorEpoch(value?.parse().ok()?)
         } else if let Some(id) = key.strip_prefix(LATE_FOUNDER) {
             Self::LateFounder { id: BrokerId(id.parse().ok()?), is_awaited: value.is_some() }
         } else if let Some(partition) = key.strip_prefix(LOST_END) {
@@ -122,6 +127,7 @@ impl Kind for NoteSet {
                 _ = image.import_notes.insert(key.into(), value.into())
             }
             Self::Import { key, value: None } => _ = image.import_notes.remove(key.as_str()),
+            Self::ImportedCoordinatorEpoch(epoch) => image.imported_coordinator_epoch = Some(epoch),
             Self::Founding(founding) => image.founding = Some(founding),
             Self::LateFounder { id, is_awaited: true } => _ = image.late_founders.insert(id),
             Self::LateFounder { id, is_awaited: false } => _ = image.late_founders.remove(&id),
@@ -140,10 +146,10 @@ impl Image {
         self.import_notes.contains_key(IMPORT_STAGE)
     }
 
-    /// The highest epoch of a transaction coordinator of the imported cluster; 0 without an import. Partitions refuse
+    /// The highest epoch of a transaction coordinator of the imported cluster; `None` without an import. Partitions refuse
     /// markers with a lower one than they have seen, so this cluster's epochs count from here.
-    pub fn imported_coordinator_epoch(&self) -> i32 {
-        self.import_note(IMPORTED_COORDINATOR_EPOCH).and_then(|text| text.parse().ok()).unwrap_or(0)
+    pub fn imported_coordinator_epoch(&self) -> Option<i32> {
+        self.imported_coordinator_epoch
     }
 
     pub fn import_note(&self, key: &str) -> Option<&str> {
@@ -185,6 +191,7 @@ mod tests {
             (format!("replacement.{id}"), Some(id.into()), replaced(vec![])),
             (format!("replacement.{id}"), Some(format!("{id} 0:5 2:9")), replaced(vec![(0, 5), (2, 9)])),
             (format!("replacement.{id}"), None, NoteSet::ReplacementHandled { topic }),
+            ("coordinator.epoch".into(), Some("5".into()), NoteSet::ImportedCoordinatorEpoch(5)),
             ("stage".into(), None, NoteSet::Import { key: "stage".into(), value: None }),
         ] {
             let message = proto::ImportNoteSet { key, value };
