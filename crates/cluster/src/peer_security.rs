@@ -27,10 +27,9 @@ pub fn of_cluster(image: &Image, node: NodeId) -> Option<Mode> {
 }
 
 /// What a node says about its connections.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 struct NodeSecurity {
-    /// `None` of an earlier release.
-    mode: Option<Mode>,
+    mode: Mode,
     has_credentials: bool,
     /// Nodes to which it has opened unprotected connections.
     unprotected: Vec<NodeId>,
@@ -45,15 +44,17 @@ async fn ask(members: &Members, image: &Image) -> Nodes {
     let asked = releases::nodes(members, image).await.into_iter().map(|node| async move {
         if node == own {
             let security = peers.security();
-            let (mode, has_credentials) = (Some(security.mode()), security.has_credentials());
+            let (mode, has_credentials) = (security.mode(), security.has_credentials());
             return (node, Some(NodeSecurity { mode, has_credentials, unprotected: security.plain_links() }));
         }
         let Some(address) = members.addresses.get(node) else { return (node, None) };
         let answer = peers.security().hello(&address, HelloRequest::default(), TIMEOUT).await.ok();
-        let reported = answer.filter(|answer| answer.node == node.0).map(|answer| NodeSecurity {
-            mode: answer.peer_security.parse().ok(),
-            has_credentials: answer.has_peer_credentials,
-            unprotected: answer.unprotected.into_iter().map(NodeId).collect(),
+        let reported = answer.filter(|answer| answer.node == node.0).and_then(|answer| {
+            Some(NodeSecurity {
+                mode: answer.peer_security.parse().ok()?,
+                has_credentials: answer.has_peer_credentials,
+                unprotected: answer.unprotected.into_iter().map(NodeId).collect(),
+            })
         });
         (node, reported)
     });
@@ -63,11 +64,11 @@ async fn ask(members: &Members, image: &Image) -> Nodes {
 /// Why the mode cannot become `next` now; `None` if it can. A node that still requires protection would neither let others
 /// in without it nor hear of the change.
 fn obstacle(nodes: &Nodes, next: Option<Mode>) -> Option<String> {
-    let requires = |reported: &NodeSecurity| reported.mode == Some(Mode::Require);
+    let requires = |reported: &NodeSecurity| reported.mode == Mode::Require;
     for (node, reported) in nodes {
         let Some(reported) = reported else {
-            let can_matter = next == Some(Mode::Require)
-                || nodes.values().flatten().any(|it| it.mode >= Some(Mode::Prefer));
+            let can_matter =
+                next == Some(Mode::Require) || nodes.values().flatten().any(|it| it.mode >= Mode::Prefer);
             if can_matter && next != Some(Mode::Prefer) {
                 return Some(format!(
                     "node {node} does not answer: start it, or unregister it, and try again"
@@ -114,7 +115,7 @@ mod tests {
         use Mode::{Allow, Off, Prefer, Require};
         let reported = |mode, has_credentials, unprotected: &[u64]| {
             let unprotected = unprotected.iter().copied().map(NodeId).collect();
-            Some(NodeSecurity { mode: Some(mode), has_credentials, unprotected })
+            Some(NodeSecurity { mode, has_credentials, unprotected })
         };
         let (ready, requires) = (reported(Prefer, true, &[]), reported(Require, true, &[]));
         let silent = "node 2 does not answer: start it, or unregister it, and try again";

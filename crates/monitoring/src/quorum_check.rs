@@ -63,8 +63,5 @@ async fn check(members: &Members, group: &GroupHandle, node: NodeId) -> Result<V
         }
         tokio::time::sleep(PAUSE).await;
     }
-    Err(format!(
-        "its state of the group {} was not compared: it lags, or runs an earlier release",
-        group.id()
-    ))
+    Err(format!("its state of the group {} was not compared: it lags", group.id()))
 }

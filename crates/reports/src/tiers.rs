@@ -92,7 +92,7 @@ pub struct TierReport {
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct TopicTier {
-    /// `tiered` or `backup`; `read-only` or `mirrored` if nothing is uploaded; empty without a replica on this broker.
+    /// `tiered` or `backup`; `read-only` if nothing is uploaded; empty without a replica on this broker.
     pub mode: String,
     pub partitions: usize,
     /// Those that the following figures are of.
