@@ -63,6 +63,6 @@ def wait_backed_up(broker: Any, since: Callable[[], float]) -> None:
 
 
 def backed_up(broker: Any) -> None:
-    """The same for all that has happened until now."""
+    """Waits until all that has happened so far is backed up."""
     changed = monotonic()
     wait_backed_up(broker, lambda: monotonic() - changed)

@@ -63,7 +63,7 @@ def stored(broker):
 
 
 def at_rest(broker):
-    """The same, once earlier requests have had all their effects."""
+    """The digests of `stored`, once earlier requests have had all their effects."""
     digests = [stored(broker)]
 
     def is_unchanged():

@@ -24,7 +24,6 @@ pub use milena_server_common::events::log_lines::{
 };
 pub use milena_server_common::log_levels::LogLevels;
 pub use milena_server_common::task::cores;
-pub use milena_storage_format as formatting;
 pub use node::formation::{FormingError, Refusal as FormingRefusal};
 pub use node::restart::restart_with;
 pub use node::server::Server;

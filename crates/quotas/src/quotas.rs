@@ -20,7 +20,6 @@ pub struct Quotas {
 /// The quota that holds for a client.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Held {
-    /// Its value.
     pub limit: Limit,
     /// Whom it was set for.
     pub entity: Entity,

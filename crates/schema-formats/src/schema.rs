@@ -67,7 +67,6 @@ pub struct Finding {
 /// A parsed schema. In its methods `message` has the positions of a Protobuf message in its file, outermost first, and is
 /// empty for the first message and in the other formats. `payload` has neither an id nor these positions.
 pub trait Schema: std::any::Any + Send + Sync {
-    /// Its text.
     fn print(&self, form: Form) -> String;
     /// The full name of the record or message, or the title of a JSON schema.
     fn record_name(&self, message: &[usize]) -> Option<String>;

@@ -9,7 +9,7 @@ use clap::{Args, Parser};
 use milena_config::load::Sources;
 use milena_config::quorum::join_address;
 use milena_config::{BrokerConfig, StartError};
-use milena_storage_format::{self as formatting, FirstVoter, FormatError, Formatting, State};
+use milena_storage_format::{FirstVoter, FormatError, Formatting, State};
 use milena_tool_common::output::{self, complain};
 use milena_tool_common::outside::Outside;
 
@@ -76,7 +76,7 @@ pub fn main(arguments: &[String]) -> ExitCode {
     let outcome = match command {
         Command::Info { config } => info(&config),
         Command::Format(args) => format(&args).map(|()| ExitCode::SUCCESS),
-        Command::RandomUuid => print(&[formatting::random_id()]).map(|()| ExitCode::SUCCESS),
+        Command::RandomUuid => print(&[milena_storage_format::random_id()]).map(|()| ExitCode::SUCCESS),
     };
     tool::end(outcome, |exception| complain!("Exception in thread \"main\" {exception}"))
 }
@@ -101,7 +101,7 @@ fn load(file: &str) -> Result<BrokerConfig, Refusal> {
 fn info(file: &str) -> Result<ExitCode, Refusal> {
     let config = load(file)?;
     let dir = config.metadata_dir();
-    let state = formatting::state(Path::new(dir)).map_err(|error| unusable(&error))?;
+    let state = milena_storage_format::state(Path::new(dir)).map_err(|error| unusable(&error))?;
     let mut lines = Vec::new();
     if state != State::Missing {
         lines.extend(["Found log directory:".to_owned(), format!("  {dir}"), String::new()]);
@@ -139,7 +139,7 @@ fn format(args: &FormatArgs) -> Result<(), Refusal> {
         users: users.map_err(Refusal::Usage)?,
     };
     let dir = Path::new(config.metadata_dir());
-    let line = match formatting::format(&config, dir, &formatting) {
+    let line = match milena_storage_format::format(&config, dir, &formatting) {
         Ok(()) => {
             format!("Formatting {directory} directory {} with metadata.version {RELEASE}.", dir.display())
         }
