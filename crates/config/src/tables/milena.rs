@@ -161,7 +161,8 @@ settings! { BrokerConfig part 9 MILENA:
     slow_request_ms: "milena.slow.request.ms", Long = 500, AtLeast(0), ReadOnly, Now;
     /// How the cluster's level is raised once every node runs a later release: `auto` does it after
     /// `milena.upgrade.finalize.after.ms`, `manual` leaves it to `milena cluster upgrade finalize`. Until then the
-    /// earlier release can be started again. Set it on every node. With `manual`, a node does not start below level 14.
+    /// earlier release can be started again. Set it on every node. With `manual`, a node does not start below the floor
+    /// of levels.
     upgrade_finalize: "milena.upgrade.finalize", Text = "auto", OneOf(&["auto", "manual"]), ReadOnly, Now;
     /// For how long every node must have run the later release, all brokers unfenced, before the level is raised.
     upgrade_finalize_after_ms: "milena.upgrade.finalize.after.ms", Long = 259_200_000, AtLeast(0), ReadOnly, Now;
