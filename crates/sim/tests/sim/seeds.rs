@@ -9,6 +9,7 @@ fn seeds() -> u64 {
 
 #[test]
 fn nothing_promised_is_broken_whatever_fails() {
+    let mut stats = milena_sim::report::Stats::default();
     for seed in 1..=seeds() {
         let plan = Plan::of(seed, 100_000);
         let report = run(&plan, &Options::default());
@@ -17,7 +18,13 @@ fn nothing_promised_is_broken_whatever_fails() {
             "seed={seed}: cargo run --profile sim -p milena-sim -- --seed {seed}"
         );
         assert!(report.stats.events >= 100_000, "seed={seed}: {:?}", report.stats);
+        if seed <= 10 {
+            stats.add(&report.stats);
+        }
     }
+    // A schedule of faults that came out empty would find nothing.
+    assert!(stats.faults > 300 && stats.elections > 100 && stats.acked > 50_000, "{stats:?}");
+    assert!(stats.truncations > 20 && stats.reads > 5_000 && stats.swaps > 20, "{stats:?}");
 }
 
 #[test]
@@ -30,15 +37,4 @@ fn the_same_seed_gives_the_same_run() {
         assert_eq!(once.stats, again.stats, "seed={seed}");
         assert_ne!(once.trace_hash, run(&Plan::of(seed + 100, 20_000), &Options::default()).trace_hash);
     }
-}
-
-/// Faults are drawn, and do happen: a schedule that came out empty would find nothing.
-#[test]
-fn faults_of_every_kind_take_effect() {
-    let mut stats = milena_sim::report::Stats::default();
-    for seed in 1..=10 {
-        stats.add(&run(&Plan::of(seed, 100_000), &Options::default()).stats);
-    }
-    assert!(stats.faults > 300 && stats.elections > 100 && stats.acked > 50_000, "{stats:?}");
-    assert!(stats.truncations > 20 && stats.reads > 5_000 && stats.swaps > 20, "{stats:?}");
 }
