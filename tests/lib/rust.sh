@@ -3,8 +3,9 @@
 
 workspace=(--locked --workspace)
 # The simulator's second mode is built by itself: it gives the quorum another runtime.
-# Unoptimised, openraft's checks of itself would take most of the time.
-with_openraft=(--features milena-sim/openraft --config profile.dev.package.milena-quorum.opt-level=1)
+# There openraft checks its whole state at each access. Unoptimised, that would take most of the time.
+with_openraft=(--features milena-sim/openraft --config profile.dev.package.milena-quorum.opt-level=1
+    --config profile.dev.package.validit.debug-assertions=true)
 
 # select_packages ARGUMENT...: narrows the later commands. Without the binary's package, the libraries would get fewer
 # features and be compiled again.
