@@ -26,7 +26,11 @@ fill_folder() {
 from_conda() { fetched "$1" micromamba create --yes --quiet --prefix "$cache/$1" --override-channels --channel conda-forge "${@:2}"; }
 
 # from_maven GOAL ARGUMENT...: Maven does not lock its own repository.
-from_maven() { locked maven mvn -B -q "org.apache.maven.plugins:maven-dependency-plugin:3.11.0:$1" "${@:2}" </dev/null >&2; }
+# The JVM's optimising compiler would double the CPU time of so short a run.
+from_maven() {
+    MAVEN_OPTS="-XX:TieredStopAtLevel=1 -XX:+UseSerialGC ${MAVEN_OPTS:-}" \
+        locked maven mvn -B -q "org.apache.maven.plugins:maven-dependency-plugin:3.11.0:$1" "${@:2}" </dev/null >&2
+}
 
 # kafka_libs VERSION: prints the folder of jars of that Apache Kafka, fetching them from Maven Central when missing.
 kafka_libs() {

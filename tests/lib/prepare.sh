@@ -94,7 +94,7 @@ prepare_go() {
 
 build_java() {
     mkdir -p "$cache/java-driver" &&
-        javac -cp "$cache/kafka-4.4.0/libs/*" -d "$cache/java-driver" "$repo"/tests/clients/java/*.java
+        javac -J-XX:TieredStopAtLevel=1 -cp "$cache/kafka-4.4.0/libs/*" -d "$cache/java-driver" "$repo"/tests/clients/java/*.java
 }
 
 prepare_java() {

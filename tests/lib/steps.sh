@@ -40,14 +40,16 @@ begin_run() {
 }
 
 # Prints the commands that set the variables which change what a run tests.
-run_variables() { export -p | grep -E '^declare -x (CI|CARGO_INCREMENTAL|RUSTFLAGS|MILENA_(BIN|TEST_BROKER)|P(Y|ROP)TEST_\w+)='; }
+run_variables() { export -p | grep -E '^declare -x (CI|CARGO_(INCREMENTAL|PROFILE_DEV_STRIP)|RUSTFLAGS|MILENA_(BIN|TEST_BROKER)|P(Y|ROP)TEST_\w+)='; }
 
 # Prints a digest of all that decides a step's result: files, tools and user. Outside a clone it prints nothing.
 digest_of_files() {
     [ -e .git ] || return 0
+    local -r index=$scratch/index-$BASHPID
     {
-        git ls-files -z --cached --others --exclude-standard | sort -z | xargs -0 cksum
-        git diff --summary HEAD
+        # With a copy of its index, git reads only the files that have changed. If that fails, no digest is like this one.
+        cp -p "$(git rev-parse --git-path index)" "$index" && GIT_INDEX_FILE=$index git add --all &&
+            GIT_INDEX_FILE=$index git write-tree || echo "$index"
         command -v go javac mvn node shellcheck iptables faketime
         echo "$UID $variables $(rustc -V)"
     } 2>/dev/null | sha256sum | cut -c -32
@@ -178,7 +180,8 @@ summary() {
         passed=$((passed + ok)) failed=$((failed + bad)) skipped=$((skipped + skips))
         [ "$bad" = 0 ] || failures+=("$name: $(log_of "$name")")
     done <"$reports/results"
-    echo "took $((SECONDS / 60)) min $((SECONDS % 60)) s"
+    times >"$scratch/times"
+    echo "took $((SECONDS / 60)) min $((SECONDS % 60)) s, and $(awk -F '[ms]' '{ all += ($1 + $3) * 60 + $2 + $4 } END { print int(all) }' "$scratch/times") s of CPU"
     [ -z "$repeated" ] || echo "left out: what had passed before, even if files have changed since"
     awk -F '\t' '!seen[$2]++ { print "left out: " $2 }' "$reports/left-out"
     [ "$skipped" = 0 ] || echo "left out: $skipped skipped tests; the reasons are in $reports"
