@@ -7,7 +7,7 @@ import zipfile
 HERE = pathlib.Path(__file__).resolve().parent
 REPO = HERE.parents[1]
 INTERNALS = re.compile(r"internals: (\w+)")
-TIMING = "timing: "
+TIMING, RACE = "timing: ", "race: "
 ROW = re.compile(r"^\| `(apache[-a-z]*)` \|.*\| ([\d,]+) of ([\d,]+) \| [\d,]+ \|$", re.MULTILINE)
 
 
@@ -55,7 +55,7 @@ class Known:
         for name, (verdict, why) in results.items():
             reason = self.reason_of(name)
             needed, named = re.search(r"INTERNALS: (\w+)", why), INTERNALS.match(reason)
-            if verdict == "pass" and reason and not reason.startswith(TIMING):
+            if verdict == "pass" and reason and not reason.startswith((TIMING, RACE)):
                 yield f"{name} passes: take it out of failures.txt"
             elif verdict == "FAIL" and not self.expects(name, why):
                 yield f"{name}: {why[:300]}"
@@ -81,7 +81,7 @@ class Known:
             needed = INTERNALS.match(reason)
             if needed and needed[1] not in names:
                 yield f"Apache's jars have no class {needed[1]}"
-            elif not needed and reason.removeprefix(TIMING).partition(" => ")[0] not in page:
+            elif not (needed or reason.startswith(RACE) or reason.removeprefix(TIMING).partition(" => ")[0] in page):
                 yield f"the pages of differences lack: {reason}"
 
     def faults_of_counts(self, part, results):
