@@ -499,17 +499,11 @@ pub(super) fn move_minimum(
         _ => config.clone(),
     };
     let mut records = Vec::new();
-    let default = TopicConfig::resolve(&Overrides::new(), &future).min_insync_replicas();
     for topic in topics {
         let own = Resource::Topic(topic.name.to_string());
         let known = image.overrides(&own);
         let overrides = if *resource == own { next } else { &*known };
-        // Most topics have no settings, and there may be thousands.
-        let minimum = match overrides.is_empty() {
-            true => default,
-            false => TopicConfig::resolve(overrides, &future).min_insync_replicas(),
-        };
-        let minimum = default_minimum::of_partition(image, &future, (&topic.name, overrides), minimum);
+        let minimum = default_minimum::of_partition(image, (config, &future), topic, overrides);
         let is_active = |id| image.is_active(id);
         for (index, partition) in topic.iter().filter(|(_, it)| it.min_insync_replicas != minimum(it)) {
             let mut change = PartitionChange::new(partition, &is_active);

@@ -3,7 +3,7 @@
 //! The topic stores that as its own default, [`DEFAULT_MIN_ISR`], so tools see no override and a later setting wins.
 //! The minimum in a dedicated controller's file is stored there too, because brokers could not describe it otherwise.
 
-use milena_config::{BrokerConfig, DEFAULT_MIN_ISR, Overrides};
+use milena_config::{BrokerConfig, DEFAULT_MIN_ISR, Overrides, TopicConfig};
 
 use crate::decide::{Decision, configs, controller_defaults};
 use crate::records::ConfigSet;
@@ -23,18 +23,13 @@ pub fn settle(image: &Image, config: &BrokerConfig) -> Decision<()> {
     for topic in image.topics() {
         let resource = Resource::Topic(topic.name.to_string());
         let now = image.overrides(&resource);
-        let had_default = now.contains_key(DEFAULT_MIN_ISR);
-        // A higher minimum is from the file of another broker.
-        let is_higher = !had_default
-            && controller_defaults::minimum(image, config).is_none()
-            && topic.iter().any(|(_, it)| it.min_insync_replicas > IN_SYNC);
-        if is_higher || !applies(config, &topic.name, &now) {
+        if !applies(config, &topic.name, &now) {
             continue;
         }
         let mut next = Overrides::clone(&now);
         follow_replicas(image, config, topic, &mut next);
         let value = next.get(DEFAULT_MIN_ISR).cloned();
-        if had_default || value.is_some() {
+        if now.contains_key(DEFAULT_MIN_ISR) || value.is_some() {
             decision.records.extend(configs::move_minimum(image, config, &resource, &next));
         }
         if now.get(DEFAULT_MIN_ISR) != value.as_ref() {
@@ -59,24 +54,38 @@ pub(super) fn add(
 
 /// Adds or removes the default in the `next` settings of a topic.
 pub(super) fn follow_replicas(image: &Image, config: &BrokerConfig, topic: &Topic, next: &mut Overrides) {
-    if applies(config, &topic.name, next) {
+    if applies(config, &topic.name, next) && !has_higher(image, config, topic) {
         store(image, config, topic.iter().any(|(_, it)| can_have_two(it)), next);
     }
 }
 
-/// The minimum of each partition of a topic whose settings give the minimum `of_topic`.
+/// The minimum of each partition of a topic once the brokers have the settings `future`, and the topic has `overrides`.
 pub(super) fn of_partition(
     image: &Image,
-    config: &BrokerConfig,
-    (name, overrides): (&str, &Overrides),
-    of_topic: i32,
+    (config, future): (&BrokerConfig, &BrokerConfig),
+    topic: &Topic,
+    overrides: &Overrides,
 ) -> impl Fn(&Partition) -> i32 + use<> {
     let follows_replicas =
-        applies(config, name, overrides) && controller_defaults::minimum(image, config).is_none();
-    move |partition| match follows_replicas {
-        true if can_have_two(partition) => IN_SYNC,
-        true => 1,
-        false => of_topic,
+        applies(future, &topic.name, overrides) && controller_defaults::minimum(image, future).is_none();
+    let set = (!follows_replicas).then(|| TopicConfig::resolve(overrides, future).min_insync_replicas());
+    let stays = follows_replicas && has_higher(image, config, topic);
+    move |partition| match set {
+        Some(minimum) => minimum,
+        None if stays => partition.min_insync_replicas,
+        None if can_have_two(partition) => IN_SYNC,
+        None => 1,
+    }
+}
+
+/// Whether the topic has a minimum above the default that no setting here explains. It is from the file of another broker.
+fn has_higher(image: &Image, config: &BrokerConfig, topic: &Topic) -> bool {
+    topic.iter().any(|(_, it)| it.min_insync_replicas > IN_SYNC) && {
+        let now = image.overrides(&Resource::Topic(topic.name.to_string()));
+        !is_set(config, &now)
+            && !is_set(config, &image.overrides(&Resource::ALL_BROKERS))
+            && !now.contains_key(DEFAULT_MIN_ISR)
+            && controller_defaults::minimum(image, config).is_none()
     }
 }
 

@@ -146,6 +146,13 @@ fn minimum_of_a_file_that_this_broker_lacks_is_not_lowered() {
     let mut lab = lab.configured(&[]);
     lab.commit(upkeep::upkeep(lab.image(), &lab.config));
     assert_eq!(settled(&mut lab).0, 3);
+    for ((code, name), setting) in [(CLUSTER, "log.retention.ms"), (TOPIC, "retention.ms")] {
+        assert_eq!(alter(&mut lab, &[alteration(code, name, &[(setting, 0, Some("60000"))])]), [Ok(())]);
+        assert_eq!(settled(&mut lab).0, 3, "{setting}");
+    }
+    set(&mut lab, TOPIC, Some("3"));
+    set(&mut lab, TOPIC, None);
+    assert_eq!(settled(&mut lab), default(2));
 }
 
 #[test]
