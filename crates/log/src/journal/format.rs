@@ -90,21 +90,42 @@ impl Group {
     }
 
     pub fn with(mut self, entry: Entry<'_>) -> Self {
-        let (kind, log) = match entry {
-            Entry::Bytes(log, ..) => (BYTES, Some(log)),
-            Entry::Forget(log) => (FORGET, Some(log)),
-            Entry::Continued => (CONTINUED, None),
-        };
-        self.bytes.push(kind);
-        log.iter().flat_map(|it| [it.name, it.topic]).for_each(|it| self.bytes.extend(it.to_be_bytes()));
-        if let Entry::Bytes(_, Extent { segment, position, end }, data) = entry {
-            [segment.0 as u64, position, end.0 as u64]
-                .iter()
-                .for_each(|it| self.bytes.extend(it.to_be_bytes()));
-            self.bytes.extend((data.len() as u32).to_be_bytes());
-            self.bytes.extend_from_slice(data);
+        match entry {
+            Entry::Bytes(log, extent, data) => {
+                self.add_bytes(log, extent, data.len(), |bytes| bytes.extend_from_slice(data));
+            }
+            Entry::Forget(log) => self.begin_entry(FORGET, log),
+            Entry::Continued => self.bytes.push(CONTINUED),
         }
         self
+    }
+
+    /// Adds an [`Entry::Bytes`] whose data `read` appends to the group. Returns false, and adds nothing, unless that was
+    /// `len` bytes.
+    pub fn add_bytes(
+        &mut self,
+        log: LogId,
+        extent: Extent,
+        len: usize,
+        read: impl FnOnce(&mut Vec<u8>),
+    ) -> bool {
+        let (Extent { segment, position, end }, before) = (extent, self.bytes.len());
+        self.begin_entry(BYTES, log);
+        self.bytes.extend_from_slice(
+            [segment.0 as u64, position, end.0 as u64].map(u64::to_be_bytes).as_flattened(),
+        );
+        self.bytes.extend((len as u32).to_be_bytes());
+        read(&mut self.bytes);
+        let is_whole = self.bytes.len() == before + ENTRY_BYTES as usize + len;
+        if !is_whole {
+            self.bytes.truncate(before);
+        }
+        is_whole
+    }
+
+    fn begin_entry(&mut self, kind: u8, log: LogId) {
+        self.bytes.push(kind);
+        self.bytes.extend_from_slice([log.name, log.topic].map(u64::to_be_bytes).as_flattened());
     }
 
     /// Its sectors.

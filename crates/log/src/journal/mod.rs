@@ -187,30 +187,19 @@ impl Storage {
         }
         // From here on these logs wait in `leave_journal`, so their bytes stay as they are.
         chosen.retain_mut(|it| self.enter(it, files.mark.synced.generation));
-        let (mut group, mut data) = (Group::new(bytes), Vec::new());
-        let mut read = Vec::with_capacity(chosen.len());
-        for it in chosen {
-            let (Journalled { log, tail, .. }, position) = (&it.entry, it.position);
-            data.clear();
-            data.reserve(it.len() as usize);
-            if it
-                .file
-                .read_part(&mut data, position, it.len() as usize, Wait::ForDisk)
-                .is_ok_and(|len| len as u64 == it.len())
-            {
-                group = group.with(Entry::Bytes(
-                    *log,
-                    Extent { segment: tail.segment, position, end: tail.end },
-                    &data,
-                ));
-                read.push(it);
-            }
-        }
-        if read.is_empty() {
+        let mut group = Group::new(bytes);
+        chosen.retain(|it| {
+            let (Journalled { log, tail, .. }, position, len) = (&it.entry, it.position, it.len() as usize);
+            let extent = Extent { segment: tail.segment, position, end: tail.end };
+            group.add_bytes(*log, extent, len, |into| {
+                drop(it.file.read_part(into, position, len, Wait::ForDisk))
+            })
+        });
+        if chosen.is_empty() {
             return Ok(None);
         }
-        let synced = (read.len() as u64, files.append(group)?);
-        for it in read {
+        let synced = (chosen.len() as u64, files.append(group)?);
+        for it in chosen {
             let mut state = lock(&it.entry.state);
             it.is_done = state.generation == it.entry.log_generation;
             if it.is_done {
