@@ -87,6 +87,20 @@ impl Producers {
         Ok(if is_repeat { MarkerVerdict::AlreadyWritten } else { MarkerVerdict::Append })
     }
 
+    /// The marker that aborts the producer's open transaction, if that has an epoch before `epoch`. The coordinator
+    /// begins no epoch before all markers are written, so this log has lost the transaction's own marker.
+    pub fn abort_before(&self, producer_id: ProducerId, epoch: ProducerEpoch) -> Option<Marker> {
+        self.open_since(producer_id)?;
+        let producer = self.by_id.get(&producer_id.0).filter(|it| it.epoch < epoch)?;
+        Some(Marker {
+            producer_id,
+            producer_epoch: producer.epoch,
+            coordinator_epoch: producer.coordinator_epoch.max(0),
+            result: TransactionResult::Abort,
+            transaction_version: 0,
+        })
+    }
+
     /// Records a marker from the log and returns the transaction that it ended. It cannot refuse, because the marker is
     /// already in the log.
     pub fn record_marker(

@@ -135,6 +135,8 @@ impl Replica {
             });
         }
         self.producers.check_transaction(&validated.header, guard)?;
+        let BatchHeader { producer_id, producer_epoch, .. } = validated.header;
+        self.abort_earlier(producer_id, producer_epoch, now).ok_or(ProduceRefusal::Storage)?;
         let log_append_time = append_time(validated.max_timestamp);
         let batch = validated.into_stored(self.log.log_end(), self.leader_epoch());
         let appended = self.write(batch, now).ok_or(ProduceRefusal::Storage)?;

@@ -2,8 +2,9 @@
 
 use milena_bug_switches::{Bug, is_on};
 use milena_partition::{AppendRefusal, Marker, MarkerAddress, MarkerFence, MarkerVerdict};
-use milena_records::ControlRecord;
+use milena_records::{ControlRecord, ProducerEpoch, ProducerId, TransactionResult};
 use milena_wire::ErrorCode;
+use tracing::warn;
 
 use crate::{Appended, Now, Replica};
 
@@ -79,6 +80,11 @@ impl Replica {
                 self.repeated(self.log_end())
             }
             MarkerVerdict::AlreadyWritten | MarkerVerdict::Append => {
+                // A marker may have the epoch after that of its transaction.
+                let epoch = ProducerEpoch(marker.producer_epoch.0.saturating_sub(1));
+                if marker.result == TransactionResult::Commit {
+                    self.abort_earlier(marker.producer_id, epoch, now).ok_or(MarkerRefusal::Storage)?;
+                }
                 self.write_marker(marker, now).ok_or(MarkerRefusal::Storage)?
             }
         };
@@ -90,6 +96,23 @@ impl Replica {
             self.producers.ended(marker.producer_id, address);
         }
         Ok(appended)
+    }
+
+    /// Aborts a transaction whose marker an unclean election, a cut or a restore has removed, before the marker of a later
+    /// one can decide it. Its outcome is unknown, and an aborted record must never be served. `None` after an error.
+    pub(crate) fn abort_earlier(
+        &mut self,
+        producer_id: ProducerId,
+        epoch: ProducerEpoch,
+        now: Now,
+    ) -> Option<()> {
+        let Some(abort) = self.producers.abort_before(producer_id, epoch) else { return Some(()) };
+        let marker = self.write_marker(&abort, now)?;
+        warn!(
+            dir = %self.log.dir().display(), producer_id = producer_id.0, offset = %marker.base_offset,
+            "aborted a transaction whose marker the log has lost"
+        );
+        Some(())
     }
 
     /// Whether a follower that has reached the log end has also dropped what only earlier leaders had. That holds once

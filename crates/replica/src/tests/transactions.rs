@@ -137,3 +137,34 @@ fn markers_and_tombstones_stay_on_every_replica_until_all_are_in_sync() {
         }
     }
 }
+
+#[test]
+fn later_transaction_does_not_commit_one_whose_marker_was_lost() {
+    // The epoch of the next batch, if there is one, and of the commit; whether offset 0 is aborted.
+    for (batch_epoch, marker_epoch, want) in
+        [(None, 0, false), (None, 1, false), (None, 2, true), (Some(1), 1, true), (Some(1), 2, true)]
+    {
+        let mut leader = replica(0, &[]).1;
+        leader.lead(leadership(0, 1, &[0]), NOW);
+        produce(&mut leader, transactional(), Guard::WAIVED, NOW).unwrap();
+        let later = batch_epoch.map(|epoch| {
+            let batch = BatchBuilder::new(Compression::None).producer(PRODUCER, ProducerEpoch(epoch), 0);
+            produce(&mut leader, keyed(batch.transactional(), b"committed", None), Guard::WAIVED, NOW)
+                .unwrap()
+        });
+        let commit = Marker {
+            producer_epoch: ProducerEpoch(marker_epoch),
+            result: TransactionResult::Commit,
+            ..ABORT
+        };
+        leader.append_marker(&commit, None, NOW).unwrap();
+        let aborted = leader.log().aborted_transactions(Offset::ZERO, leader.log_end()).unwrap();
+        let aborted = Vec::from_iter(aborted.iter().map(|it| (it.first_offset, it.last_offset)));
+        assert_eq!(
+            aborted,
+            Vec::from_iter(want.then_some((Offset(0), Offset(1)))),
+            "{batch_epoch:?} {marker_epoch}"
+        );
+        assert!(later.is_none_or(|it| it.base_offset == Offset(2)));
+    }
+}
