@@ -4,6 +4,7 @@ import contextlib
 import os
 import subprocess
 from collections.abc import Iterable, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
@@ -46,15 +47,20 @@ def small_disk(directory: Path, mebibytes: int) -> contextlib.AbstractContextMan
 
 @contextlib.contextmanager
 def held_still(directories: Iterable[Path]) -> Iterator[None]:
-    frozen = []
+    """Several disks stop at the same moment, and go on at the same moment."""
+    frozen: list[Path] = []
+
+    def freeze(directory: Path) -> None:
+        run("fsfreeze", "-f", directory)
+        frozen.append(directory)
+
     try:
-        for directory in directories:
-            run("fsfreeze", "-f", directory)
-            frozen.append(directory)
+        with ThreadPoolExecutor() as pool:
+            list(pool.map(freeze, directories))
         yield
     finally:
-        for directory in frozen:
-            run("fsfreeze", "-u", directory)
+        with ThreadPoolExecutor() as pool:
+            list(pool.map(lambda directory: run("fsfreeze", "-u", directory), frozen))
 
 
 def fill(directory: Path) -> Path:

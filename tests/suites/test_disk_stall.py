@@ -1,8 +1,7 @@
 # suite: disk, part storage, alone
-"""A disk that stands still for a moment costs time: no connection, no leadership, no record.
+"""Other replicas take over from one disk that stands still. A stall of most disks costs only time.
 
-Three brokers, each on an ext4 image that `fsfreeze` holds still, below producers that ask for the leader's answer only and
-would send a record twice if a connection broke.
+Three brokers, each on an ext4 image that `fsfreeze` holds still.
 """
 
 import contextlib
@@ -19,8 +18,9 @@ from confluent_kafka import (
     TopicPartition,
 )
 from harness.broker import KIND
-from harness.cluster import Cluster
+from harness.cluster import Cluster, Load, judged
 from harness.disks import ext4_disk, held_still
+from harness.drivers import NEUTRAL
 from harness.waiting import until
 from harness.wire import Peer
 
@@ -67,18 +67,14 @@ def read_all(bootstrap, topic):
     return numbers
 
 
-@pytest.mark.parametrize(("whose", "seconds"), [("leader", 1.0), ("all", 3.0)])
-def test_disk_that_stands_still_costs_time_only(cluster, whose, seconds):
-    topic = f"stall-{whose}"
-    cluster.create(topic, partitions=1)
+@pytest.mark.parametrize("count", [2, 3])
+def test_stall_of_most_disks_costs_time_only(cluster, count):
+    """The producer asks for the leader's answer only, and would send a record twice if a connection broke."""
+    topic, seconds = f"stall-{count}", 2
+    cluster.create(topic, assignment=[[1, 2, 3]])
     before = cluster.partitions(topic)[0]
     controller = cluster.controller()
-    leader = cluster.brokers[before["leader_id"]]
-    disks = (
-        [leader.data]
-        if whose == "leader"
-        else [broker.data for broker in cluster.brokers.values()]
-    )
+    disks = [broker.data for broker in cluster.brokers.values()][:count]
     errors, sent, acked = [], 0, []
     producer = Producer(
         {
@@ -135,3 +131,40 @@ def test_change_of_metadata_on_disks_that_stand_still_ends_no_lease(cluster):
                 until(lambda: latest_offset_error(id) == 0, lambda: f"broker {id} has no lease", within=2)
             assert not creating.done()
         creating.result()
+
+
+@pytest.mark.parametrize("whose", ["controller", "another"])
+def test_writes_go_on_without_one_stalled_disk(cluster, topic, whose):
+    """The broker leads one partition and follows two. Only the controller would be missed for the metadata."""
+    cluster.create(topic, assignment=[[1, 2, 3], [2, 3, 1], [3, 1, 2]])
+    cluster.wait_whole(topic)
+    controller = cluster.controller()
+    stalled = controller if whose == "controller" else controller % 3 + 1
+    others = sorted(cluster.brokers.keys() - {stalled})
+    load = Load(NEUTRAL, cluster, topic, 3, every_ms=5)
+    try:
+        load.wait_acked(20)
+        with held_still([cluster.brokers[stalled].data]):
+            load.wait_acked(100)
+            seen = cluster.metadata([topic], to=others[0])
+            assert [sorted(it["isr_nodes"]) for it in seen["topics"][0]["partitions"]] == [others] * 3
+            assert len(seen["brokers"]) == 3, "it is fenced"
+        load.wait_acked(20)
+        cluster.wait_whole(topic)
+        assert judged(cluster, load) == []
+    finally:
+        load.kill()
+
+
+def test_stalled_disk_stays_where_the_minimum_needs_it(cluster, topic):
+    cluster.create(topic, assignment=[[1, 2, 3]], min_insync_replicas=3)
+    cluster.create(spare := f"{topic}-spare", assignment=[[1, 2, 3]])
+    cluster.wait_whole(topic)
+    cluster.wait_whole(spare)
+    producer, outcomes = Producer({"bootstrap.servers": cluster.brokers[1].address}), []
+    with held_still([cluster.brokers[3].data]):
+        producer.produce(topic, RECORD % 0, on_delivery=lambda error, _: outcomes.append(error))
+        until(lambda: 3 not in cluster.partitions(spare, to=1)[0]["isr_nodes"], "broker 3 does not give way")
+        assert sorted(cluster.partitions(topic, to=1)[0]["isr_nodes"]) == [1, 2, 3]
+        assert producer.flush(0.5) == 1
+    assert (producer.flush(30), outcomes) == (0, [None])

@@ -57,6 +57,8 @@ pub struct BrokerHealth {
     pub has_lease: bool,
     /// A disk has completed no operation for `milena.disk.stall.timeout.ms`.
     pub disk_stalled: bool,
+    /// Other brokers take over because of a shorter stall. This one may not have learnt that, and keeps its lease.
+    pub has_given_way: bool,
     /// The cluster has other brokers, but this one has no contact to any.
     pub cut_off: bool,
 }
@@ -72,10 +74,11 @@ impl ConnectionAvailability {
     /// Whether connections are closed and refused at `now`: as long as a disk stalls, and at intervals while the broker is
     /// isolated. The other brokers may be down instead, and then clients must be able to return.
     pub fn is_closed(&mut self, health: BrokerHealth, now: Instant) -> bool {
-        let BrokerHealth { has_lease, disk_stalled, cut_off } = health;
+        let BrokerHealth { has_lease, disk_stalled, has_given_way, cut_off } = health;
         self.since = (!has_lease && (disk_stalled || cut_off)).then(|| self.since.unwrap_or(now));
         let in_cycle = |since: Instant| (now - since).as_millis() % (CLOSED_TIME + OPEN_TIME).as_millis();
-        self.since.is_some_and(|since| disk_stalled || in_cycle(since) < CLOSED_TIME.as_millis())
+        has_given_way
+            || self.since.is_some_and(|since| disk_stalled || in_cycle(since) < CLOSED_TIME.as_millis())
     }
 }
 
@@ -107,10 +110,16 @@ mod tests {
     {
         let start = Instant::now();
         let at = |second| start + Duration::from_secs(second);
-        let health = |has_lease, disk_stalled, cut_off| BrokerHealth { has_lease, disk_stalled, cut_off };
+        let health = |has_lease, disk_stalled, cut_off| BrokerHealth {
+            has_lease,
+            disk_stalled,
+            has_given_way: false,
+            cut_off,
+        };
         for (health, want) in [
             (health(false, false, true), vec![0, 6, 12]),
             (health(false, true, false), (0..13).collect()),
+            (BrokerHealth { has_given_way: true, ..health(true, false, false) }, (0..13).collect()),
             (health(true, true, true), vec![]),
             (health(false, false, false), vec![]),
         ] {

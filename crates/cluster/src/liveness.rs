@@ -11,7 +11,9 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use milena_config::BrokerConfig;
 use milena_metadata::{Broker, BrokerEpoch, BrokerId, Image};
-use milena_peer::liveness::{Health, HeartbeatBody, Incarnation, Lease, PeerHealth, PeerState, Wants};
+use milena_peer::liveness::{
+    DiskState, Health, HeartbeatBody, Incarnation, Lease, PeerHealth, PeerState, Wants,
+};
 use milena_quorum::{GroupHandle, GroupId, NodeId};
 use milena_wire::Uuid;
 use tokio::sync::watch;
@@ -175,6 +177,11 @@ impl Liveness {
     pub fn disk_stalled(&self, stalled: Duration) {
         let ms = u32::try_from(stalled.as_millis()).unwrap_or(u32::MAX);
         self.peers.update_heartbeat(|body| body.disk_still_ms = ms);
+    }
+
+    /// Reports what this node knows about a short stall of its disk.
+    pub fn set_disk_state(&self, state: DiskState) {
+        self.peers.update_heartbeat(|body| body.disk = state);
     }
 
     /// Reports whether the disk is full.

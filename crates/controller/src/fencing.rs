@@ -21,6 +21,8 @@ const CONTACT_TIME: Duration = Duration::from_secs(1);
 pub(crate) enum Action {
     Fence(BrokerId, FenceReason),
     Unfence(BrokerId, BrokerEpoch),
+    /// It leaves the ISRs that can do without it, because its disk has stalled. It is not fenced.
+    Relieve(BrokerId),
 }
 
 /// Why a broker is fenced.

@@ -11,10 +11,10 @@ use std::time::Duration;
 use milena_cluster::liveness::{Liveness, broker, node};
 use milena_cluster::{Committed, Controller, Leadership, raft_leadership};
 use milena_metadata::decide::elect::{self, ElectionType};
-use milena_metadata::decide::{Decision, brokers, upkeep};
+use milena_metadata::decide::{Decision, brokers, directories, upkeep};
 use milena_metadata::records::PartitionSet;
 use milena_metadata::{BrokerId, Image, Outcome, Record, Refusal};
-use milena_peer::liveness::{Incarnation, boottime};
+use milena_peer::liveness::{DiskState, Incarnation, PeerHealth, PeerState, boottime};
 use milena_quorum::{GroupHandle, Proposer};
 use milena_server_common::settings::Settings;
 use tokio::time::{MissedTickBehavior, interval};
@@ -101,7 +101,7 @@ impl ControllerTasks {
                     &health,
                     boottime(),
                 );
-                self.carry_out(image, actions.into_iter().filter(is_dead).collect())
+                self.carry_out(image, &health, actions.into_iter().filter(is_dead).collect())
             }
             false => Ok(Decision::unchanged((Vec::new(), Vec::new()))),
         };
@@ -151,7 +151,10 @@ impl ControllerTasks {
             true => {
                 let mut actions = fencing.actions(image, &health, boottime());
                 links.correct(&mut actions, image, &health, log_end, boottime());
-                self.carry_out(image, actions)
+                let stalled = health.iter().filter(|(_, it)| it.saying.disk == DiskState::Stalled);
+                let stalled = stalled.filter(|(_, it)| it.state == PeerState::Alive);
+                actions.extend(stalled.map(|(id, _)| Action::Relieve(*id)));
+                self.carry_out(image, &health, actions)
             }
             false => Ok(Decision::unchanged((Vec::new(), Vec::new()))),
         };
@@ -160,11 +163,16 @@ impl ControllerTasks {
     }
 
     /// Turns the decisions into records.
-    fn carry_out(&self, image: &Image, actions: Vec<Action>) -> Result<Decision<Decided>, Refusal> {
+    fn carry_out(
+        &self,
+        image: &Image,
+        health: &BTreeMap<BrokerId, PeerHealth>,
+        mut actions: Vec<Action>,
+    ) -> Result<Decision<Decided>, Refusal> {
         let config = self.settings.broker().clone();
         let gone = actions.iter().filter_map(|action| match action {
             Action::Fence(id, _) => Some(*id),
-            Action::Unfence(..) => None,
+            Action::Unfence(..) | Action::Relieve(_) => None,
         });
         let decision = brokers::fence(image, &config, &gone.collect::<Vec<_>>())?;
         let mut next = decision.preview(image);
@@ -176,6 +184,15 @@ impl ControllerTasks {
                 records.extend(decision.records);
             }
         }
+        let is_sound = |id| health.get(&id).is_some_and(|it| !it.saying.disk.stands_still());
+        actions.retain(|action| {
+            let Action::Relieve(id) = *action else { return true };
+            let decision = directories::stalled(&next, &config, id, is_sound);
+            let is_news = !decision.records.is_empty();
+            next = decision.preview(&next);
+            records.extend(decision.records);
+            is_news
+        });
         let elections = elections(image, &records);
         Ok(Decision { records, answer: (actions, elections) })
     }
@@ -266,6 +283,15 @@ impl ControllerTasks {
                     );
                     led.take(MAX_LOGGED_ELECTIONS)
                         .for_each(|it| it.log("its leader was fenced", Some(silent)));
+                }
+                Action::Relieve(id) => {
+                    let led = elections.iter().filter(|it| it.from == Some(*id));
+                    warn!(
+                        broker = %id, term, index, moved = led.clone().count(), event = "disk",
+                        "a broker leaves the in-sync replicas: its disk has stalled"
+                    );
+                    led.take(MAX_LOGGED_ELECTIONS)
+                        .for_each(|it| it.log("its leader's disk has stalled", None));
                 }
                 Action::Unfence(id, epoch) => {
                     info!(broker = %id, epoch = epoch.0, term, index, "broker unfenced");

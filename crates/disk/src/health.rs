@@ -69,6 +69,7 @@ pub struct Health {
     is_displaced: AtomicBool,
     failure: OnceLock<String>,
     closing: AtomicBool,
+    is_backing_off: AtomicBool,
     write_faults: WriteFaults,
     pub(crate) slowness: Slowness,
     standstills: Mutex<Vec<Duration>>,
@@ -90,6 +91,7 @@ impl Default for Health {
             is_displaced: AtomicBool::new(false),
             failure: OnceLock::new(),
             closing: AtomicBool::new(false),
+            is_backing_off: AtomicBool::new(false),
             write_faults: WriteFaults::default(),
             slowness: Slowness::default(),
             standstills: Mutex::default(),
@@ -104,6 +106,8 @@ pub struct Seen {
     pub standstill: Duration,
     /// For how long the oldest unfinished operation has been under way.
     pub oldest_unfinished: Duration,
+    /// As `standstill`, but only of writes and flushes, and without an allowance for a device that cannot be observed.
+    pub pause: Duration,
 }
 
 /// An operation that has begun; it ends when this is dropped.
@@ -235,6 +239,15 @@ impl Health {
     /// The folders in which writes fail. A [`crate::SpaceKeeper`] keeps them up to date.
     pub fn write_faults(&self) -> &WriteFaults {
         &self.write_faults
+    }
+
+    /// Whether the replicas on this disk should stay out of the ISRs that they have left after a stall.
+    pub fn is_backing_off(&self) -> bool {
+        self.is_backing_off.load(Ordering::Relaxed)
+    }
+
+    pub fn set_backing_off(&self, is_backing_off: bool) {
+        self.is_backing_off.store(is_backing_off, Ordering::Relaxed);
     }
 
     /// The lengths of the recent long standstills, which count towards the limit of a [`crate::watch`].

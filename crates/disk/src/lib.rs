@@ -21,7 +21,7 @@ pub use health::{Health, Kind, Operation, Seen};
 pub use page_cache::{boot_id, mount_id};
 pub use platform::{SECTOR, open_direct};
 pub use space::{Margins, SpaceKeeper, SpaceLevel, SpaceWatch, Volume};
-pub use watch::{Watch, watch};
+pub use watch::{Limits, Stillness, Watch, watch};
 pub use write_faults::WriteFaults;
 
 /// Longest time for which records and Raft state stay set aside. They may hold data that was erased since.

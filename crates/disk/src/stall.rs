@@ -64,6 +64,7 @@ impl StallMeter {
         Seen {
             standstill,
             oldest_unfinished: self.unfinished.into_iter().take(READ).max().unwrap_or_default(),
+            pause: self.still.into_iter().take(READ).max().unwrap_or_default(),
         }
     }
 }
@@ -122,7 +123,7 @@ mod tests {
             // The first sample only finds the operation.
             assert_eq!(
                 after(&mut meter, 11, |_| hanging),
-                Seen { standstill: second, oldest_unfinished: second }
+                Seen { standstill: second, oldest_unfinished: second, pause: second }
             );
             assert_eq!(after(&mut meter, 1, |_| Observation::default()), Seen::default());
         }
@@ -140,7 +141,8 @@ mod tests {
         for (what, see) in busy {
             let mut meter = StallMeter::default();
             for at in 0..1_000 {
-                assert_eq!(meter.look(see(at), LOOK).standstill, Duration::ZERO, "{what}");
+                let seen = meter.look(see(at), LOOK);
+                assert_eq!((seen.standstill, seen.pause), (Duration::ZERO, Duration::ZERO), "{what}");
             }
         }
     }
@@ -149,7 +151,8 @@ mod tests {
     fn flush_on_a_file_system_without_a_device_is_given_more_time() {
         let mut meter = StallMeter::default();
         let seen = after(&mut meter, 401, |_| syncing(1, None));
-        assert_eq!(seen, Seen { standstill: Duration::ZERO, oldest_unfinished: UNOBSERVED_SYNC_LIMIT });
+        let waited = UNOBSERVED_SYNC_LIMIT;
+        assert_eq!(seen, Seen { standstill: Duration::ZERO, oldest_unfinished: waited, pause: waited });
         assert_eq!(after(&mut meter, 10, |_| syncing(1, None)).standstill, Duration::from_secs(1));
     }
 

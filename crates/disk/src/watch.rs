@@ -20,18 +20,34 @@ pub struct Watch {
     thread: Mutex<Option<std::thread::JoinHandle<()>>>,
 }
 
-/// Begins to watch the disk under `directory`, on a thread that calls `begin` first. Once the disk has finished nothing
-/// for `limit`, `report` gets that time in whole seconds, once per second, and zero when the disk makes progress again.
-/// It must not block. Long standstills that follow each other closely are added up.
+/// The times for which a disk may finish nothing before a [`watch`] reports that.
+#[derive(Debug, Clone, Copy)]
+pub struct Limits {
+    /// For [`crate::Seen::pause`].
+    pub pause: Duration,
+    /// For [`crate::Seen::standstill`]. Long standstills that follow each other closely are added up.
+    pub standstill: Duration,
+}
+
+/// Which of its [`Limits`] a disk has reached. The default is a disk that makes progress.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Stillness {
+    pub is_paused: bool,
+    /// In whole seconds; zero below the limit.
+    pub standstill: Duration,
+}
+
+/// Begins to watch the disk under `directory`, on a thread that calls `begin` first. `report` gets each change, and must
+/// not block.
 ///
 /// # Errors
 /// If the thread cannot be spawned.
 pub fn watch(
     health: Arc<Health>,
     directory: &Path,
-    limit: Duration,
+    limits: Limits,
     begin: fn(),
-    report: impl Fn(Duration) + Send + 'static,
+    report: impl Fn(Stillness) + Send + 'static,
 ) -> std::io::Result<Watch> {
     let device = Device::of(directory);
     let stop = Arc::new(AtomicBool::new(false));
@@ -42,7 +58,7 @@ pub fn watch(
             begin();
             let mut meter = StallMeter::default();
             let mut standstills = Standstills::default();
-            let mut last = Duration::ZERO;
+            let mut last = Stillness::default();
             let mut before = Instant::now();
             while !stopped.load(Ordering::Relaxed) {
                 std::thread::park_timeout(LOOK);
@@ -51,12 +67,14 @@ pub fn watch(
                 let seen = meter.look(observe(&health, device.as_ref()), elapsed);
                 health.slowness.note(before, meter.unfinished(Kind::Change));
                 health.set_seen(Some(seen));
-                let stalled = standstills.look(seen.standstill, limit, elapsed);
+                let standstill = standstills.look(seen.standstill, limits.standstill, elapsed);
                 health.set_standstills(standstills.lengths().collect());
-                let stalled = Duration::from_secs(stalled.as_secs());
-                if stalled != last {
-                    last = stalled;
-                    report(stalled);
+                let now = Stillness {
+                    is_paused: seen.pause >= limits.pause,
+                    standstill: Duration::from_secs(standstill.as_secs()),
+                };
+                if std::mem::replace(&mut last, now) != now {
+                    report(now);
                 }
             }
             health.set_seen(None);
@@ -103,7 +121,7 @@ mod tests {
         let watch = watch(
             Arc::clone(&health),
             Path::new("/proc"),
-            LIMIT,
+            Limits { pause: LOOK, standstill: LIMIT },
             || (),
             move |still| {
                 let _ = sender.send(still);
@@ -114,12 +132,14 @@ mod tests {
         let hanging = Arc::clone(&health);
         let thread = std::thread::spawn(move || hanging.during(Kind::Change, || Ok(held.recv())));
         let limit = Duration::from_secs(60);
-        assert_eq!(reports.recv_timeout(limit).expect("it stands still"), LIMIT);
+        for standstill in [Duration::ZERO, LIMIT] {
+            assert_eq!(reports.recv_timeout(limit), Ok(Stillness { is_paused: true, standstill }));
+        }
         let seen = health.seen().expect("it is watched");
         assert!(seen.standstill >= LIMIT && seen.oldest_unfinished >= LIMIT, "{seen:?}");
         assert!(health.is_slow());
         drop(release);
-        while !reports.recv_timeout(limit).expect("it moves again").is_zero() {}
+        while reports.recv_timeout(limit).expect("it moves again") != Stillness::default() {}
         drop(watch);
         assert_eq!(health.seen(), None);
         assert!(thread.join().unwrap().unwrap().is_err());

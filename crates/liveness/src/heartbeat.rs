@@ -60,6 +60,27 @@ pub struct HeartbeatBody {
     /// How long its disk has finished no write, in milliseconds; zero below its `milena.disk.stall.timeout.ms`.
     pub disk_still_ms: u32,
     pub disk_full: bool,
+    pub disk: DiskState,
+}
+
+/// What a node says about a short stall of a disk.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum DiskState {
+    /// No node asks.
+    #[default]
+    Untested,
+    /// It has just flushed a file, because a node has asked.
+    Sound,
+    /// Its disk finishes nothing, and it asks the others to test theirs.
+    Paused,
+    /// Their disks work, so other replicas should take over.
+    Stalled,
+}
+
+impl DiskState {
+    pub fn stands_still(self) -> bool {
+        matches!(self, Self::Paused | Self::Stalled)
+    }
 }
 
 /// What a broker requests from the controller.

@@ -10,6 +10,7 @@ mod clocks;
 mod detector;
 #[cfg(test)]
 mod detector_tests;
+pub mod disk_pause;
 mod gaps;
 mod heartbeat;
 mod leases;
@@ -21,7 +22,7 @@ mod round_trip;
 
 pub use clocks::{AgreedClock, CLOCK_TOLERANCE_MS, Clocks};
 pub use detector::{Cause, Detector, Evidence, Expectations, Incarnation, Path, PeerState};
-pub use heartbeat::{DeathReport, Echo, Grant, Heartbeat, HeartbeatBody, LogEnd, Wants};
+pub use heartbeat::{DeathReport, DiskState, Echo, Grant, Heartbeat, HeartbeatBody, LogEnd, Wants};
 pub use monitor::{Changes, Health, Leading, Monitor, PeerHealth, PeerStateChange};
 pub use pace::{Members, Pace, Paces};
 pub use relay::{Observed, Relay, RelayPosition};

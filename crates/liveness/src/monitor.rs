@@ -524,7 +524,8 @@ impl Monitor {
             doubted: self.detector.is_doubted(node),
             session: pace.is_urgent().then(|| self.detector.session(node)),
         });
-        let Observed { state: was, session, .. } = self.table.get(node).unwrap_or_default();
+        let Observed { state: was, session, body, .. } = self.table.get(node).unwrap_or_default();
+        self.changes.hurry |= observed.is_some_and(|now| now.body.disk != body.disk) && self.relays();
         // The next controller must know of a longer lease as soon as its holder does.
         self.changes.hurry |= observed.is_some_and(|now| now.session > session) && self.relays();
         if let Some(now) = observed.filter(|now| now.state != was) {

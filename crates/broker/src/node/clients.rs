@@ -42,7 +42,8 @@ impl ClientConnections {
         let gate = Arc::new(ConnectionGate::new(member.liveness.is_some()));
         if let (Some(liveness), Some(stall)) = (&member.liveness, &watches.stall) {
             let cluster = member.quorum.cluster.handle();
-            let sending = send_away(liveness.clone(), cluster, stall.stalled(), Arc::clone(&gate));
+            let sending =
+                send_away(liveness.clone(), cluster, stall.stillness(), stall.given_way(), Arc::clone(&gate));
             control.spawn(task::critical_until("connection gate", &member.shutdown, sending));
         }
         Self { listening: JoinSet::new(), gate, closing: CancellationToken::new() }

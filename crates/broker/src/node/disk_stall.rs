@@ -1,34 +1,36 @@
-//! Handles a disk that has finished no write for `milena.disk.stall.timeout.ms`: the broker transfers its Raft
-//! leaderships, reports the stall so that the controller elects other leaders for its partitions, and then closes its
-//! client connections.
+//! Watches the disks, and handles one that has finished no write for `milena.disk.stall.timeout.ms`: the broker transfers
+//! its Raft leaderships, reports the stall so that the controller fences it, and then closes its client connections.
 //!
-//! Shorter pauses only cost time: disks of healthy machines may pause for seconds. All of this runs on the control
-//! runtime and never waits for a disk.
+//! [`super::disk_pause`] handles shorter stalls. All of this runs on the control runtime and never waits for a disk.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
 
-use milena_cluster::liveness::Liveness;
+use futures_util::future::join_all;
+use milena_cluster::liveness::{Liveness, configured_session};
 use milena_cluster::raft_leadership;
 use milena_config::BrokerConfig;
 use milena_controller::fencing::disk_stall_limit;
-use milena_disk::Watch;
+use milena_disk::{Limits, Stillness, Watch};
 use milena_peer::liveness::PeerState;
+use milena_peer::liveness::disk_pause::PAUSE;
 use milena_quorum::{GroupHandle, NodeId};
 use milena_replica_manager::data_dir::DataDir;
 use milena_server_common::task;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
-use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
-/// How long a disk of this broker has finished no write: zero below the limit. With several disks the longest time
-/// counts, because threads that wait for one disk are soon missing for all.
+use crate::node::disk_pause::ShortStalls;
+use crate::node::member::Member;
+
+/// How long a disk of this broker has finished no write. With several disks the longest time counts, because threads that
+/// wait for one disk are soon missing for all.
 pub(crate) struct DiskStall {
     /// Kept alive for their threads.
     _watches: Vec<Watch>,
-    stalled: watch::Receiver<Duration>,
+    stillness: watch::Receiver<Stillness>,
+    given_way: watch::Sender<bool>,
 }
 
 impl DiskStall {
@@ -37,54 +39,66 @@ impl DiskStall {
         data_dirs: impl IntoIterator<Item = &'a DataDir>,
         config: &BrokerConfig,
     ) -> std::io::Result<Self> {
-        let (sender, stalled) = watch::channel(Duration::ZERO);
+        let (sender, stillness) = watch::channel(Stillness::default());
         let longest = Arc::new(LongestStall { each: Mutex::default(), sender });
+        // An operator who lets a node be silent for longer lets its disk pause as long.
+        let pause = configured_session(config).unwrap_or_default().max(PAUSE);
+        let limits = Limits { pause, standstill: disk_stall_limit(config) };
         let data_dirs = data_dirs.into_iter().enumerate();
-        let watches =
-            data_dirs.map(|(at, dir)| watch_one(dir, at, disk_stall_limit(config), Arc::clone(&longest)));
-        Ok(Self { _watches: watches.collect::<Result<_, _>>()?, stalled })
+        let watches = data_dirs.map(|(at, dir)| watch_one(dir, at, limits, Arc::clone(&longest)));
+        Ok(Self {
+            _watches: watches.collect::<Result<_, _>>()?,
+            stillness,
+            given_way: watch::Sender::new(false),
+        })
     }
 
-    /// For how long a disk has finished nothing; zero below the limit.
-    pub(crate) fn stalled(&self) -> watch::Receiver<Duration> {
-        self.stalled.clone()
+    pub(crate) fn stillness(&self) -> watch::Receiver<Stillness> {
+        self.stillness.clone()
     }
 
-    /// Reacts to stalls on `control` until `shutdown`.
-    pub(crate) fn follow(
-        &self,
-        liveness: &Liveness,
-        groups: [GroupHandle; 4],
-        shutdown: &CancellationToken,
-        control: &Handle,
-    ) {
-        for group in groups {
-            control.spawn(task::critical_until(
-                "hand-over after a disk stall",
-                shutdown,
-                hand_over(group, liveness.clone(), self.stalled.clone()),
-            ));
-        }
+    /// Whether other brokers have taken over because of a short stall, and this one may not know the new leaders yet.
+    pub(crate) fn given_way(&self) -> watch::Receiver<bool> {
+        self.given_way.subscribe()
+    }
+
+    /// Reacts to stalls on `control` until the node stops.
+    pub(crate) fn follow(&self, member: &Member, liveness: &Liveness, control: &Handle) {
+        let Member { quorum, shutdown, .. } = member;
+        let handing_over = hand_over_at_limit(quorum.groups(), liveness.clone(), self.stillness());
+        control.spawn(task::critical_until("hand-over after a disk stall", shutdown, handing_over));
         control.spawn(task::critical_until(
             "disk stall reports",
             shutdown,
-            report(liveness.clone(), self.stalled.clone()),
+            report(liveness.clone(), self.stillness()),
         ));
+        let short = ShortStalls {
+            liveness: liveness.clone(),
+            committed: quorum.committed.clone(),
+            cluster: quorum.cluster.handle(),
+            groups: quorum.groups(),
+            data_dirs: Arc::clone(&member.data_dirs),
+            given_way: self.given_way.clone(),
+        };
+        control.spawn(task::critical_until("short disk stalls", shutdown, short.run(self.stillness())));
     }
 }
 
 /// The times reported by all disks, and the longest of them.
 struct LongestStall {
-    each: Mutex<BTreeMap<usize, Duration>>,
-    sender: watch::Sender<Duration>,
+    each: Mutex<BTreeMap<usize, Stillness>>,
+    sender: watch::Sender<Stillness>,
 }
 
 impl LongestStall {
-    /// Records the time reported by disk `at`; returns its previous one.
-    fn report(&self, at: usize, stalled: Duration) -> Duration {
+    /// Records the report of disk `at`; returns its previous one.
+    fn report(&self, at: usize, stillness: Stillness) -> Stillness {
         let mut each = self.each.lock().unwrap();
-        let before = each.insert(at, stalled).unwrap_or_default();
-        let longest = each.values().max().copied().unwrap_or_default();
+        let before = each.insert(at, stillness).unwrap_or_default();
+        let longest = Stillness {
+            is_paused: each.values().any(|it| it.is_paused),
+            standstill: each.values().map(|it| it.standstill).max().unwrap_or_default(),
+        };
         self.sender.send_if_modified(|sent| std::mem::replace(sent, longest) != longest);
         before
     }
@@ -93,14 +107,14 @@ impl LongestStall {
 fn watch_one(
     data_dir: &DataDir,
     at: usize,
-    limit: Duration,
+    limits: Limits,
     longest: Arc<LongestStall>,
 ) -> std::io::Result<Watch> {
     let (root, health) = (data_dir.root().display().to_string(), data_dir.health());
-    let report = move |stalled: Duration| {
+    let report = move |stillness: Stillness| {
         // A failed directory no longer matters, except for the first one: the broker stops with it.
-        let stalled = if at > 0 && health.failure().is_some() { Duration::ZERO } else { stalled };
-        let before = longest.report(at, stalled);
+        let stillness = if at > 0 && health.failure().is_some() { Stillness::default() } else { stillness };
+        let (before, stalled) = (longest.report(at, stillness).standstill, stillness.standstill);
         if before.is_zero() && !stalled.is_zero() {
             warn!(
                 dir = root,
@@ -113,33 +127,45 @@ fn watch_one(
             info!(dir = root, stalled_s = before.as_secs(), event = "disk", "the disk finishes writes again");
         }
     };
-    milena_disk::watch(data_dir.health(), data_dir.root(), limit, milena_peer::liveness::urgent, report)
+    milena_disk::watch(data_dir.health(), data_dir.root(), limits, milena_peer::liveness::urgent, report)
 }
 
-/// Transfers the leadership of a Raft group, once per stall.
-async fn hand_over(group: GroupHandle, liveness: Liveness, mut stalled: watch::Receiver<Duration>) {
-    while stalled.wait_for(|stalled| !stalled.is_zero()).await.is_ok() {
-        if group.leader().borrow().is_self {
-            info!(group = %group.id(), "transferring leadership: the disk has stalled");
-            let peers = liveness.peers();
-            let is_fit = |id: NodeId| {
-                let peers = peers.borrow();
-                peers.get(&id).is_some_and(|it| it.state == PeerState::Alive && it.saying.disk_still_ms == 0)
-            };
-            raft_leadership::transfer(&group, is_fit).await;
-        }
-        if stalled.wait_for(Duration::is_zero).await.is_err() {
+/// Transfers the leaderships of the Raft groups to nodes whose disks work.
+pub(super) async fn hand_over(groups: &[GroupHandle], liveness: &Liveness) {
+    let peers = liveness.peers();
+    let is_fit = |id: NodeId| {
+        peers.borrow().get(&id).is_some_and(|it| {
+            it.state == PeerState::Alive && it.saying.disk_still_ms == 0 && !it.saying.disk.stands_still()
+        })
+    };
+    let led = groups.iter().filter(|it| it.leader().borrow().is_self);
+    let transfers = Vec::from_iter(led.map(|group| {
+        info!(group = %group.id(), "transferring leadership: the disk has stalled");
+        raft_leadership::transfer(group, is_fit)
+    }));
+    join_all(transfers).await;
+}
+
+/// Does so once for each stall that reaches the limit.
+async fn hand_over_at_limit(
+    groups: [GroupHandle; 4],
+    liveness: Liveness,
+    mut stillness: watch::Receiver<Stillness>,
+) {
+    while stillness.wait_for(|it| !it.standstill.is_zero()).await.is_ok() {
+        hand_over(&groups, &liveness).await;
+        if stillness.wait_for(|it| it.standstill.is_zero()).await.is_err() {
             return;
         }
     }
 }
 
 /// Reports stalls in heartbeats.
-async fn report(liveness: Liveness, mut stalled: watch::Receiver<Duration>) {
+async fn report(liveness: Liveness, mut stillness: watch::Receiver<Stillness>) {
     loop {
-        let now = *stalled.borrow_and_update();
+        let now = stillness.borrow_and_update().standstill;
         liveness.disk_stalled(now);
-        if stalled.changed().await.is_err() {
+        if stillness.changed().await.is_err() {
             return;
         }
     }

@@ -227,7 +227,7 @@ impl Member {
         space.follow(liveness, shutdown, control);
         let stall = DiskStall::watch(data_dirs.all().iter().map(|dir| &**dir), config);
         let stall = stall.map_err(StartError::DiskWatch)?;
-        stall.follow(liveness, quorum.groups(), shutdown, control);
+        stall.follow(self, liveness, control);
         Ok(DiskWatches { space, stall: Some(stall) })
     }
 

@@ -39,9 +39,8 @@ settings! { BrokerConfig part 9 MILENA:
     /// Time after an orderly stop before which a restarted broker stays fenced, unless a partition needs it. Set 35000
     /// where a restart changes the IP address: Java's clients cache the old one for 30 s.
     restart_delay_ms: "milena.restart.delay.ms", Long = 0, AtLeast(0), ReadOnly, Now;
-    /// Longest that the disk may finish no write and no flush before other brokers take over, if their disks work: the
-    /// broker hands over its leaderships and is fenced until the disk works again. Shorter standstills only delay answers;
-    /// disks of healthy machines have them for seconds.
+    /// Longest that the disk may finish no write and no flush before the broker is fenced, if other disks work. Partitions
+    /// with three replicas in sync go on without it within a second.
     disk_stall_timeout_ms: "milena.disk.stall.timeout.ms", Long = 20_000, AtLeast(1_000), ReadOnly, Now;
     /// What a start does with a log that is damaged beyond an unfinished write. `refetch` sets it aside and copies it
     /// from its leader, if another broker leads it and this broker's copy does not count for acknowledgements;

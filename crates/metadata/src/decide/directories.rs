@@ -89,17 +89,52 @@ pub fn found_corrupt(
                 && (is_enough(it) || !(it.isr.contains(&id) || it.elr.contains(&id)))
         };
         let Some(before) = image.stored_partition(topic, index).filter(follows) else { continue };
-        let mut change = PartitionChange::new(before, &is_active);
-        step_out(&mut change, id);
-        // The new epoch makes the leader forget how far the follower had fetched.
-        let partition = Partition {
-            leader_epoch: LeaderEpoch(before.leader_epoch.0 + 1),
-            partition_epoch: PartitionEpoch(before.partition_epoch.0 + 1),
-            ..change.build().unwrap_or_else(|| (**before).clone())
-        };
-        records.push(Record::PartitionSet(PartitionSet { topic, index, partition }));
+        records.push(remove_follower((topic, index, before), id, &is_active));
     }
     Ok(Decision { records, answer: () })
+}
+
+/// Takes a broker whose disk has stalled out of its ISRs, and elects other leaders. It is not fenced, and stays wherever
+/// the replicas that are `sound` are fewer than `min.insync.replicas`, or no majority: such pauses are too usual to
+/// leave one copy.
+pub fn stalled(
+    image: &Image,
+    config: &BrokerConfig,
+    id: BrokerId,
+    sound: impl Fn(BrokerId) -> bool,
+) -> Decision<()> {
+    let is_active = |other: BrokerId| other != id && image.is_active(other) && sound(other);
+    let leaves = |partition: &Partition| {
+        let others = || partition.isr.iter().filter(|member| is_active(**member)).count();
+        partition.isr.contains(&id)
+            && !partition.recovering
+            && others() >= partition.effective_min_isr().max(partition.replicas.len() / 2 + 1)
+    };
+    let leads = |_, _, partition: &Partition| partition.leader == Some(id) && leaves(partition);
+    let mut records = changes(image, config, leads, |change| step_out(change, id), &is_active);
+    let is_alive = |other| image.is_active(other);
+    for topic in image.stored_topics() {
+        let followed =
+            topic.iter().filter(|(_, it)| it.leader.is_some_and(|leader| leader != id) && leaves(it));
+        records.extend(followed.map(|(index, it)| remove_follower((topic.id, index, it), id, &is_alive)));
+    }
+    Decision { records, answer: () }
+}
+
+fn remove_follower(
+    (topic, index, before): (Uuid, i32, &Partition),
+    id: BrokerId,
+    is_active: &dyn Fn(BrokerId) -> bool,
+) -> Record {
+    let mut change = PartitionChange::new(before, is_active);
+    step_out(&mut change, id);
+    // The new epoch makes the leader forget how far the follower had fetched.
+    let partition = Partition {
+        leader_epoch: LeaderEpoch(before.leader_epoch.0 + 1),
+        partition_epoch: PartitionEpoch(before.partition_epoch.0 + 1),
+        ..change.build().unwrap_or_else(|| before.clone())
+    };
+    Record::PartitionSet(PartitionSet { topic, index, partition })
 }
 
 /// The records that follow the registration `decided` for the broker's lost replicas. The broker either has a replica

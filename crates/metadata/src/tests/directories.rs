@@ -227,3 +227,31 @@ fn leader_with_rotten_batches_leaves_them_to_others_if_enough_are_in_sync() {
     assert_eq!(lab.shape("2", 0), (vec![1, 2], vec![1, 2], vec![], Some(2)));
     assert_eq!(ask(&lab, 2, false).records, [], "what nobody else has stays");
 }
+
+#[test]
+fn broker_with_a_stalled_disk_leaves_the_isrs_that_keep_their_minimum_and_a_majority() {
+    let mut lab = Lab::of(4);
+    lab.assign("t", &[&[1, 2, 3], &[2, 1, 3], &[1, 2], &[1], &[1, 2, 4], &[1, 4, 2, 3]]);
+    let epoch_of_follower = lab.partition("t", 1).leader_epoch;
+    let ask = |lab: &Lab| directories::stalled(lab.image(), &lab.config, BrokerId(1), |id| id != BrokerId(4));
+    lab.commit(ask(&lab));
+    let states =
+        |lab: &Lab| [0, 1, 2, 3, 4, 5].map(|index| lab.shape("t", index)).map(|it| (it.1, it.3.unwrap()));
+    let want = [
+        (vec![2, 3], 2),
+        (vec![2, 3], 2),
+        (vec![1, 2], 1),
+        (vec![1], 1),
+        // The disk of broker 4 does not work either.
+        (vec![1, 2, 4], 1),
+        (vec![1, 4, 2, 3], 1),
+    ];
+    assert_eq!(states(&lab), want);
+    assert!(lab.partition("t", 1).leader_epoch > epoch_of_follower);
+    assert!(lab.image().is_active(BrokerId(1)));
+    assert_eq!(ask(&lab).records, []);
+
+    let mut strict = Lab::of(3).configured(&[("min.insync.replicas", "3")]);
+    strict.assign("t", &[&[1, 2, 3], &[2, 1, 3]]);
+    assert_eq!(ask(&strict).records, []);
+}

@@ -52,6 +52,9 @@ pub struct Beat {
     /// either. Releases up to 0.11.0 ignore it.
     #[prost(bytes = "bytes", tag = "16")]
     pub padding: ::prost::bytes::Bytes,
+    /// Release 0.12.0 ignores it and says UNTESTED, so it needs no level.
+    #[prost(enumeration = "DiskState", tag = "17")]
+    pub disk: i32,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RelayPosition {
@@ -73,7 +76,7 @@ pub struct Relay {
     #[prost(message, repeated, tag = "3")]
     pub nodes: ::prost::alloc::vec::Vec<Observed>,
 }
-/// What the controller knows of a node. The fields 2 to 7 are those of its newest beat.
+/// What the controller knows of a node. The fields 2 to 7 and 12 are those of its newest beat.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Observed {
     #[prost(uint64, tag = "1")]
@@ -101,6 +104,8 @@ pub struct Observed {
     /// Its session time-out, which is the longest lease that it gets; 0 if it gets none.
     #[prost(uint64, tag = "11")]
     pub session_us: u64,
+    #[prost(enumeration = "DiskState", tag = "12")]
+    pub disk: i32,
 }
 /// Nested message and enum types in `Observed`.
 pub mod observed {
@@ -243,6 +248,42 @@ pub mod sighting {
                 "REFUSED" => Some(Self::Refused),
                 _ => None,
             }
+        }
+    }
+}
+/// About a stall that is too short for `disk_still_ms`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum DiskState {
+    Untested = 0,
+    /// It has just flushed a file, because a node has asked.
+    Sound = 1,
+    /// Its disk finishes nothing, and it asks the others to test theirs.
+    Paused = 2,
+    /// Their disks work, so other replicas should take over.
+    Stalled = 3,
+}
+impl DiskState {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Untested => "UNTESTED",
+            Self::Sound => "SOUND",
+            Self::Paused => "PAUSED",
+            Self::Stalled => "STALLED",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "UNTESTED" => Some(Self::Untested),
+            "SOUND" => Some(Self::Sound),
+            "PAUSED" => Some(Self::Paused),
+            "STALLED" => Some(Self::Stalled),
+            _ => None,
         }
     }
 }

@@ -2,8 +2,8 @@
 
 use crate::generated::liveness::{self as proto, observed};
 use milena_liveness::{
-    Cause, DeathReport, Echo, Evidence, Grant, Heartbeat, HeartbeatBody, Incarnation, LogEnd, Observed,
-    PeerState, Relay, RelayPosition, Wants,
+    Cause, DeathReport, DiskState, Echo, Evidence, Grant, Heartbeat, HeartbeatBody, Incarnation, LogEnd,
+    Observed, PeerState, Relay, RelayPosition, Wants,
 };
 use milena_quorum::{GroupId, NodeId};
 use std::time::Duration;
@@ -22,10 +22,17 @@ pub(super) fn decode(beat: proto::Beat) -> Option<Heartbeat> {
         let nodes = it.nodes.iter().map(observed_from).collect();
         Some(Relay { since: it.since, position: position(it.position?), nodes })
     };
-    let proto::Beat { broker_epoch, applied, wants, disk_still_ms, disk_full, .. } = beat;
+    let proto::Beat { broker_epoch, applied, wants, disk_still_ms, disk_full, disk, .. } = beat;
     Some(Heartbeat {
         incarnation: incarnation_from(&beat.incarnation)?,
-        body: HeartbeatBody { broker_epoch, applied, wants: wants_from(wants), disk_still_ms, disk_full },
+        body: HeartbeatBody {
+            broker_epoch,
+            applied,
+            wants: wants_from(wants),
+            disk_still_ms,
+            disk_full,
+            disk: disk_from(disk),
+        },
         sent: duration(beat.sent_us),
         echo: beat.echo.and_then(echo),
         grant: beat.grant.map(|it| Grant { term: it.term, remaining: duration(it.remaining_us) }),
@@ -38,7 +45,7 @@ pub(super) fn decode(beat: proto::Beat) -> Option<Heartbeat> {
 
 pub(super) fn encode(beat: &Heartbeat) -> proto::Beat {
     let position = |it: RelayPosition| proto::RelayPosition { term: it.term, version: it.version };
-    let HeartbeatBody { broker_epoch, applied, wants, disk_still_ms, disk_full } = beat.body;
+    let HeartbeatBody { broker_epoch, applied, wants, disk_still_ms, disk_full, disk } = beat.body;
     let deaths = beat.deaths.iter().take(MOST);
     proto::Beat {
         incarnation: incarnation_to(Some(beat.incarnation)),
@@ -47,6 +54,7 @@ pub(super) fn encode(beat: &Heartbeat) -> proto::Beat {
         wants: wants_to(wants),
         disk_still_ms,
         disk_full,
+        disk: disk_to(disk),
         sent_us: micros(beat.sent),
         unix_ms: None,
         is_clock_confirmed: false,
@@ -77,8 +85,15 @@ fn observed_from(it: &proto::Observed) -> (NodeId, Observed) {
         observed::Verdict::Closed => PeerState::Dead(Cause::Closed),
         observed::Verdict::Silence => PeerState::Dead(Cause::Silence),
     };
-    let proto::Observed { broker_epoch, applied, wants, disk_still_ms, disk_full, doubted, .. } = *it;
-    let body = HeartbeatBody { broker_epoch, applied, wants: wants_from(wants), disk_still_ms, disk_full };
+    let proto::Observed { broker_epoch, applied, wants, disk_still_ms, disk_full, disk, doubted, .. } = *it;
+    let body = HeartbeatBody {
+        broker_epoch,
+        applied,
+        wants: wants_from(wants),
+        disk_still_ms,
+        disk_full,
+        disk: disk_from(disk),
+    };
     let session = (it.session_us > 0).then(|| duration(it.session_us));
     (
         NodeId(it.node),
@@ -95,7 +110,7 @@ fn observed_to((node, it): &(NodeId, Observed)) -> proto::Observed {
         PeerState::Dead(Cause::Closed) => (observed::Verdict::Closed, 0),
         PeerState::Dead(Cause::Silence) => (observed::Verdict::Silence, 0),
     };
-    let HeartbeatBody { broker_epoch, applied, wants, disk_still_ms, disk_full } = it.body;
+    let HeartbeatBody { broker_epoch, applied, wants, disk_still_ms, disk_full, disk } = it.body;
     proto::Observed {
         node: node.0,
         incarnation: incarnation_to(it.incarnation),
@@ -104,6 +119,7 @@ fn observed_to((node, it): &(NodeId, Observed)) -> proto::Observed {
         wants: wants_to(wants),
         disk_still_ms,
         disk_full,
+        disk: disk_to(disk),
         verdict: state.into(),
         witnesses,
         doubted: it.doubted,
@@ -134,6 +150,25 @@ fn wants_to(wants: Wants) -> i32 {
         Wants::Shutdown => proto::Wants::Shutdown,
     };
     wants.into()
+}
+
+fn disk_from(code: i32) -> DiskState {
+    match proto::DiskState::try_from(code) {
+        Ok(proto::DiskState::Sound) => DiskState::Sound,
+        Ok(proto::DiskState::Paused) => DiskState::Paused,
+        Ok(proto::DiskState::Stalled) => DiskState::Stalled,
+        Ok(proto::DiskState::Untested) | Err(_) => DiskState::Untested,
+    }
+}
+
+fn disk_to(disk: DiskState) -> i32 {
+    let disk = match disk {
+        DiskState::Untested => proto::DiskState::Untested,
+        DiskState::Sound => proto::DiskState::Sound,
+        DiskState::Paused => proto::DiskState::Paused,
+        DiskState::Stalled => proto::DiskState::Stalled,
+    };
+    disk.into()
 }
 
 fn ends_from(ends: Vec<proto::End>) -> Vec<LogEnd> {
@@ -200,6 +235,7 @@ mod tests {
             wants: Wants::Shutdown,
             disk_still_ms: 3,
             disk_full: true,
+            disk: DiskState::Paused,
         };
         let causes = [Cause::Refused, Cause::Witnesses(2), Cause::Closed, Cause::Silence];
         let states = causes.map(PeerState::Dead).into_iter().chain([PeerState::Alive, PeerState::Unknown]);

@@ -19,8 +19,8 @@ pub use crate::generated::liveness::liveness_server::{Liveness as Service, Liven
 pub use clock::boottime;
 pub use lease::Lease;
 pub use milena_liveness::{
-    Cause, DeathReport, Detector, Evidence, Expectations, Health, HeartbeatBody, Incarnation, LogEnd,
-    Members, Path, PeerHealth, PeerState, Wants,
+    Cause, DeathReport, Detector, DiskState, Evidence, Expectations, Health, HeartbeatBody, Incarnation,
+    LogEnd, Members, Path, PeerHealth, PeerState, Wants, disk_pause,
 };
 pub use raft_status::RaftStatus;
 pub use shared::Ask;

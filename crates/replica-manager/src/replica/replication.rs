@@ -69,13 +69,18 @@ impl Replica {
     }
 
     /// The position for the leader, if this replica follows, and whether it may be sent now. It waits while the log's end
-    /// is not saved. It also waits while it would bring an unwritable replica back into an ISR that does not need it.
+    /// is not saved. It also waits while it would bring a replica back into an ISR that does not need it, although its
+    /// folder is unwritable or its disk has just stalled.
     pub(crate) fn position(&self) -> Option<(Position, bool)> {
+        let is_unfit = |folder: &std::path::Path| {
+            let disk = self.disk.load();
+            disk.is_backing_off() || disk.write_faults().of(folder).is_some()
+        };
         self.with(|state| {
             let (position, leadership) = (state.position()?, state.state().leadership());
             let stays_out = !state.state().is_in_sync()
                 && leadership.isr.len() >= leadership.required_copies()
-                && self.disk.load().write_faults().of(state.log().dir()).is_some();
+                && is_unfit(state.log().dir());
             Some((position, state.log().is_end_saved() && !stays_out))
         })?
     }

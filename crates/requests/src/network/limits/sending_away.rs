@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use milena_cluster::availability::{BrokerHealth, ConnectionAvailability};
 use milena_cluster::liveness::Liveness;
+use milena_disk::Stillness;
 use milena_peer::liveness::{Cause, PeerState};
 use milena_quorum::GroupHandle;
 use tokio::sync::watch;
@@ -30,14 +31,16 @@ const UNREACHED: Duration = Duration::from_secs(1);
 pub async fn send_away(
     liveness: Liveness,
     cluster: GroupHandle,
-    mut stalled: watch::Receiver<Duration>,
+    mut stillness: watch::Receiver<Stillness>,
+    mut given_way: watch::Receiver<bool>,
     gate: Arc<ConnectionGate>,
 ) {
     let mut peers = liveness.peers();
     let mut availability = ConnectionAvailability::default();
     let mut unreached_since = None;
     loop {
-        let disk_stalled = !stalled.borrow_and_update().is_zero();
+        let disk_stalled = !stillness.borrow_and_update().standstill.is_zero();
+        let has_given_way = *given_way.borrow_and_update();
         peers.mark_unchanged();
         // A broker that two others cannot reach gets no metadata, and would send its clients to former leaders.
         let is_unreached =
@@ -46,12 +49,15 @@ pub async fn send_away(
         let cut_off = (is_cut_off(&liveness.beats().own_states())
             || (!liveness.lease().holds() && unreached_since.is_some_and(|it| it.elapsed() > UNREACHED)))
             && cluster.status().voters.iter().ne([&cluster.node_id()]);
-        let health = BrokerHealth { has_lease: liveness.lease().holds(), disk_stalled, cut_off };
+        let health =
+            BrokerHealth { has_lease: liveness.lease().holds(), disk_stalled, has_given_way, cut_off };
         let connections = gate.close(availability.is_closed(health, Instant::now().into_std()));
         if connections > 0 {
             info!(
                 connections,
-                disk_stalled, cut_off, "client connections closed: clients look for other brokers"
+                disk_stalled = disk_stalled || has_given_way,
+                cut_off,
+                "client connections closed: clients look for other brokers"
             );
         }
         let changed = match disk_stalled || cut_off || is_unreached {
@@ -60,7 +66,8 @@ pub async fn send_away(
                 Ok(())
             }
             false => tokio::select! {
-                changed = stalled.changed() => changed,
+                changed = stillness.changed() => changed,
+                changed = given_way.changed() => changed,
                 changed = peers.changed() => changed,
             },
         };

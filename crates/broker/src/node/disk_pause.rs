@@ -1,0 +1,139 @@
+//! Acts on what [`DiskPause`] decides about a short stall: tests the disks, lets other nodes take over, and sends the
+//! clients to them. The controller takes the broker out of its ISRs when a heartbeat says [`DiskState::Stalled`].
+
+use std::io::{self, Write};
+use std::sync::Arc;
+use std::time::Duration;
+
+use milena_cluster::Committed;
+use milena_cluster::liveness::{Liveness, node};
+use milena_disk::Stillness;
+use milena_peer::liveness::disk_pause::{DiskPause, Facts, Verdict};
+use milena_peer::liveness::{DiskState, PeerState};
+use milena_quorum::{GroupHandle, NodeId};
+use milena_replica_manager::data_dirs::DataDirs;
+use tokio::sync::oneshot::error::TryRecvError;
+use tokio::sync::{oneshot, watch};
+use tokio::time::{Instant, sleep, timeout};
+use tracing::{info, warn};
+
+use crate::node::disk_stall::hand_over;
+
+/// Interval between looks while anything is going on.
+const TICK: Duration = Duration::from_millis(20);
+/// Longest wait for the new leaders before the clients are sent away. A client that finds none backs off.
+const ELECTION_TIME: Duration = Duration::from_millis(100);
+/// Longest wait for the metadata before clients may return.
+const CATCH_UP_TIME: Duration = Duration::from_secs(5);
+
+/// The task that handles short stalls.
+pub(super) struct ShortStalls {
+    pub(super) liveness: Liveness,
+    pub(super) committed: Committed,
+    /// The metadata quorum.
+    pub(super) cluster: GroupHandle,
+    pub(super) groups: [GroupHandle; 4],
+    pub(super) data_dirs: Arc<DataDirs>,
+    /// See [`super::disk_stall::DiskStall::given_way`].
+    pub(super) given_way: watch::Sender<bool>,
+}
+
+impl ShortStalls {
+    /// Runs until the disks are no longer watched.
+    pub(super) async fn run(self, stillness: watch::Receiver<Stillness>) {
+        let (sender, verdicts) = watch::channel(Verdict::default());
+        tokio::join!(self.decide(stillness, sender), self.give_way(verdicts));
+    }
+
+    async fn decide(&self, mut stillness: watch::Receiver<Stillness>, verdicts: watch::Sender<Verdict>) {
+        let (began, mut peers) = (Instant::now(), self.liveness.peers());
+        let (mut pause, mut probe) = (DiskPause::default(), None::<oneshot::Receiver<io::Result<()>>>);
+        loop {
+            match probe.as_mut().map(oneshot::Receiver::try_recv) {
+                None | Some(Err(TryRecvError::Empty)) => {}
+                Some(Ok(Ok(()))) => {
+                    pause.probed(began.elapsed());
+                    probe = None;
+                }
+                Some(_) => probe = None,
+            }
+            let is_paused = stillness.borrow_and_update().is_paused;
+            let is_asked = (peers.borrow_and_update().values())
+                .any(|it| it.state == PeerState::Alive && it.saying.disk == DiskState::Paused);
+            let facts = Facts { is_paused, is_asked, most_are_sound: is_paused && self.most_are_sound() };
+            let verdict = pause.look(facts, began.elapsed());
+            if verdict.probes && probe.is_none() {
+                probe = Some(self.begin_probe());
+            }
+            if verdicts.send_if_modified(|sent| std::mem::replace(sent, verdict) != verdict) {
+                self.data_dirs.all().iter().for_each(|dir| dir.health().set_backing_off(verdict.backs_off));
+                self.liveness.set_disk_state(verdict.state);
+            }
+            if verdict != Verdict::default() || probe.is_some() {
+                sleep(TICK).await;
+                continue;
+            }
+            tokio::select! {
+                changed = stillness.changed() => if changed.is_err() { return },
+                changed = peers.changed() => if changed.is_err() { return },
+            }
+        }
+    }
+
+    /// Voters are needed to commit the change, and brokers to take over.
+    fn most_are_sound(&self) -> bool {
+        let peers = self.liveness.peers().borrow().clone();
+        let is_sound = |id: &&NodeId| {
+            peers.get(id).is_some_and(|it| it.state == PeerState::Alive && it.saying.disk == DiskState::Sound)
+        };
+        let voters = Vec::from_iter(self.cluster.status().voters);
+        let brokers = Vec::from_iter(self.committed.image().live_brokers().map(|it| node(it.id)));
+        [voters, brokers].iter().all(|nodes| 2 * nodes.iter().filter(is_sound).count() > nodes.len())
+    }
+
+    /// Flushes a file without a name on each disk. It has a thread of its own, which a stop does not wait for.
+    fn begin_probe(&self) -> oneshot::Receiver<io::Result<()>> {
+        let (data_dirs, (sender, result)) = (Arc::clone(&self.data_dirs), oneshot::channel());
+        let flush = move || {
+            data_dirs.all().iter().filter(|dir| dir.health().failure().is_none()).try_for_each(|dir| {
+                let mut file = tempfile::tempfile_in(dir.root())?;
+                file.write_all(&[0]).and_then(|()| file.sync_data())
+            })
+        };
+        let _ = std::thread::Builder::new().name("disk-probe".to_owned()).spawn(move || sender.send(flush()));
+        result
+    }
+
+    async fn give_way(&self, mut verdicts: watch::Receiver<Verdict>) {
+        while verdicts.wait_for(|it| it.state == DiskState::Stalled).await.is_ok() {
+            warn!(event = "disk", "the disk has stalled while those of other nodes work: they take over");
+            let (began, before) = (Instant::now(), self.applied_by_others());
+            // This node may not learn who follows it, so it does not wait for that.
+            let elected = async {
+                let _ = timeout(ELECTION_TIME, until(|| self.applied_by_others() > before)).await;
+                self.given_way.send_replace(true);
+            };
+            tokio::join!(hand_over(&self.groups, &self.liveness), elected);
+            if verdicts.wait_for(|it| it.state != DiskState::Stalled).await.is_err() {
+                return;
+            }
+            let stalled_ms = began.elapsed().as_millis() as u64;
+            info!(stalled_ms, event = "disk", "the disk works again: its replicas return after a back-off");
+            // Until then this broker would answer as the leader of what it has given up.
+            let applied = self.applied_by_others();
+            let _ = timeout(CATCH_UP_TIME, until(|| self.liveness.heartbeat_body().applied >= applied)).await;
+            self.given_way.send_replace(false);
+        }
+    }
+
+    /// The index of the newest metadata that another node has applied.
+    fn applied_by_others(&self) -> u64 {
+        self.liveness.peers().borrow().values().map(|it| it.saying.applied).max().unwrap_or_default()
+    }
+}
+
+async fn until(holds: impl Fn() -> bool) {
+    while !holds() {
+        sleep(TICK / 4).await;
+    }
+}
