@@ -146,8 +146,11 @@ def test_writes_go_on_without_one_stalled_disk(cluster, topic, whose):
         load.wait_acked(20)
         with held_still([cluster.brokers[stalled].data]):
             load.wait_acked(100)
+            grown = [{"name": topic, "count": 4, "assignments": [{"broker_ids": others}]}]
+            answer = cluster.ask("CreatePartitions", 1, to=others[0], topics=grown, timeout_ms=10_000, validate_only=False)
+            assert answer["results"][0]["error_code"] == 0
             seen = cluster.metadata([topic], to=others[0])
-            assert [sorted(it["isr_nodes"]) for it in seen["topics"][0]["partitions"]] == [others] * 3
+            assert [sorted(it["isr_nodes"]) for it in seen["topics"][0]["partitions"]] == [others] * 4
             assert len(seen["brokers"]) == 3, "it is fenced"
         load.wait_acked(20)
         cluster.wait_whole(topic)

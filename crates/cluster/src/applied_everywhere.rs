@@ -1,7 +1,7 @@
 //! Tracks how far each broker has applied the metadata. A change is answered only when every live broker knows it, so that
 //! no broker answers with an "unknown topic" error for a new topic.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use milena_metadata::{BrokerEpoch, BrokerId, Image};
 use tokio::sync::watch;
@@ -9,7 +9,13 @@ use tokio::sync::watch;
 /// The applied index of each broker, from its latest heartbeat.
 #[derive(Debug, Default)]
 pub struct AppliedEverywhere {
-    reported: watch::Sender<BTreeMap<BrokerId, (BrokerEpoch, u64)>>,
+    reported: watch::Sender<Reported>,
+}
+
+#[derive(Debug, Default)]
+struct Reported {
+    applied: BTreeMap<BrokerId, (BrokerEpoch, u64)>,
+    stalled: BTreeSet<BrokerId>,
 }
 
 impl AppliedEverywhere {
@@ -17,12 +23,20 @@ impl AppliedEverywhere {
     pub fn report(&self, id: BrokerId, epoch: BrokerEpoch, index: u64) {
         self.reported.send_if_modified(|reported| {
             let newer = (epoch, index);
-            let known = reported.entry(id).or_insert(newer);
+            let known = reported.applied.entry(id).or_insert(newer);
             let is_news = *known < newer;
             if is_news {
                 *known = newer;
             }
             is_news
+        });
+    }
+
+    /// Sets the brokers that have given way because of their disks. They accept no client until they have caught up, so
+    /// no change waits for them.
+    pub fn set_stalled(&self, stalled: BTreeSet<BrokerId>) {
+        self.reported.send_if_modified(|reported| {
+            std::mem::replace(&mut reported.stalled, stalled) != reported.stalled
         });
     }
 
@@ -54,13 +68,10 @@ impl AppliedEverywhere {
 }
 
 /// Whether every live broker has applied `index`. Brokers without any heartbeat so far are ignored.
-fn is_everywhere(
-    reported: &BTreeMap<BrokerId, (BrokerEpoch, u64)>,
-    image: &Image,
-    me: BrokerId,
-    index: u64,
-) -> bool {
-    image.live_brokers().filter(|broker| broker.id != me).all(|broker| match reported.get(&broker.id) {
+fn is_everywhere(reported: &Reported, image: &Image, me: BrokerId, index: u64) -> bool {
+    let mut awaited =
+        image.live_brokers().filter(|broker| broker.id != me && !reported.stalled.contains(&broker.id));
+    awaited.all(|broker| match reported.applied.get(&broker.id) {
         Some((epoch, applied)) => *epoch < broker.epoch || *applied >= index,
         None => true,
     })

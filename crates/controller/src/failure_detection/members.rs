@@ -7,7 +7,7 @@ use futures_util::future::select_all;
 use milena_cluster::liveness::{Liveness, broker, node};
 use milena_cluster::{AppliedEverywhere, Committed};
 use milena_metadata::BrokerEpoch;
-use milena_peer::liveness::Members;
+use milena_peer::liveness::{DiskState, Members};
 use milena_quorum::{GroupHandle, NodeId};
 use milena_server_common::view::View;
 use tokio_util::sync::CancellationToken;
@@ -77,9 +77,12 @@ pub async fn report_applied(
 ) {
     let mut health = liveness.peers();
     loop {
-        for (id, peer) in health.borrow_and_update().iter() {
+        let peers = Arc::clone(&health.borrow_and_update());
+        for (id, peer) in peers.iter() {
             everywhere.report(broker(*id), BrokerEpoch(peer.saying.broker_epoch), peer.saying.applied);
         }
+        let stalled = peers.iter().filter(|(_, peer)| peer.saying.disk == DiskState::Stalled);
+        everywhere.set_stalled(stalled.map(|(id, _)| broker(*id)).collect());
         tokio::select! {
             () = shutdown.cancelled() => return,
             changed = health.changed() => if changed.is_err() { return },
