@@ -18,11 +18,13 @@ sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "tests"))
 import bare  # noqa: E402
 import cluster  # noqa: E402
 import delay  # noqa: E402
+import device  # noqa: E402
 import encrypted  # noqa: E402
 import fetchers  # noqa: E402
 import full_load  # noqa: E402
 import idle_clusters  # noqa: E402
 import partitions  # noqa: E402
+import perf_test  # noqa: E402
 import restart  # noqa: E402
 import single  # noqa: E402
 import tail  # noqa: E402
@@ -32,7 +34,7 @@ from table import Bench  # noqa: E402
 from warmth import MOST_ROUNDS  # noqa: E402
 
 # Parts that start what they need themselves, by their word for --only.
-SEPARATE = {"full load": full_load, "delay": delay, "fetchers": fetchers, "bare": bare, "brokers": idle_clusters, "partitions": partitions, "restart": restart, "tail": tail}
+SEPARATE = {"full load": full_load, "delay": delay, "fetchers": fetchers, "bare": bare, "brokers": idle_clusters, "partitions": partitions, "perf test": perf_test, "restart": restart, "tail": tail}
 
 
 def numbers(least, step=1):
@@ -63,6 +65,7 @@ def main():
     parser.add_argument("--brokers", type=numbers(idle_clusters.VOTERS), help="sizes of the idle clusters (3,9,18,30)")
     parser.add_argument("--partitions", type=numbers(partitions.PER_TOPIC, partitions.PER_TOPIC), help="numbers of partitions on one broker (10000,100000)")
     parser.add_argument("--round-trip-ms", type=int, default=20, help="between two brokers, for the measure delay (20)")
+    parser.add_argument("--cloud-disk", action="store_true", help="2 ms for each sync; for the measures perf test and usual flushed, 3,000 writes a second too")
     parser.add_argument("--out", default=str(REPO / "target/bench.json"))
     arguments = parser.parse_args()
     if arguments.against != "apache" and (arguments.all or arguments.transactions or arguments.tls):
@@ -80,7 +83,10 @@ def main():
         parts = (single, tail)
     if arguments.only:
         parts = [part for part in parts if part not in SEPARATE.values() and bench.wanted_beyond(*SEPARATE)]
-        parts += [part for word, part in SEPARATE.items() if any(word.startswith(it) for it in bench.only)]
+        parts += [part for word, part in SEPARATE.items() if any(word.startswith(it) or it.startswith(word) for it in bench.only)]
+    if arguments.cloud_disk:
+        device.slow_down_syncs()
+        bench.writes_a_second = device.CLOUD_WRITES
     bench.head()
     for part in parts:
         folder = bench.folder = pathlib.Path(tempfile.mkdtemp(prefix="milena-bench-"))

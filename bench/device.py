@@ -1,4 +1,4 @@
-"""The disk under a folder: its count of writes, and a limit on them for single processes."""
+"""The disk under a folder: its count of writes, a limit on them for single processes, and slow syncs."""
 
 import contextlib
 import os
@@ -7,7 +7,11 @@ import subprocess
 import tempfile
 from collections.abc import Iterator
 
+from harness.broker import CACHE, MILENA, REPO
 from harness.memory_limit import ROOT, Unsuitable, own_group, parent_group
+
+# A second, on a usual cloud volume.
+CLOUD_WRITES = 3_000
 
 
 def disk_of(folder: pathlib.Path) -> pathlib.Path:
@@ -48,3 +52,12 @@ def limited(folder: pathlib.Path, pids: list[int], writes_a_second: int | None) 
             home = parent if is_v1 else ROOT / own_group("blkio")[0]
             stack.callback((home / "cgroup.procs").write_text, str(pid))
         yield
+
+
+def slow_down_syncs() -> None:
+    """For all processes that start from now on."""
+    if "libc.so" not in subprocess.run(["ldd", MILENA], capture_output=True, text=True, check=False).stdout:
+        raise Unsuitable("the syncs of a static binary cannot be slowed: name a build with --release in MILENA_BIN")
+    library = CACHE / "slow_syncs.so"
+    subprocess.run(["cc", "-O2", "-shared", "-fPIC", "-o", library, REPO / "bench/slow_syncs.c"], check=True)
+    os.environ["LD_PRELOAD"] = str(library)

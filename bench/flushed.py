@@ -27,7 +27,7 @@ CASES = {
     "plain": Case({"p50": 1.3, "p99": 2, "CPU": 1.4, "device writes": 1.5}),
     "rolls": Case({"p50": 1.3, "p99": 2}, configs={"segment.ms": "20000", "segment.jitter.ms": "10000"}),
     "wide": Case({"p50": 2}, partitions=3_000),
-    "limited": Case({"p50": 2}, writes_a_second=3_000),
+    "limited": Case({"p50": 2}, writes_a_second=device.CLOUD_WRITES),
 }
 CACHING = {"milena.write.caching": "true"}
 UNITS = {"p50": "ms", "p99": "ms", "CPU": "% core", "device writes": "/s"}
@@ -49,6 +49,7 @@ def run(bench: Bench, sides: Sequence[Side]) -> None:
 
 def compare(bench: Bench, sides: Sequence[Side], load: Load, name: str) -> None:
     case, brokers = CASES[name], len(sides[0].pids)
+    case = case._replace(writes_a_second=case.writes_a_second or bench.writes_a_second)
     rate = LOW_RATE if bench.other == "apache" and brokers > 1 else RATE
 
     def fresh_topics(side: Side) -> dict[str, str]:

@@ -45,6 +45,8 @@ class Bench:
         self.profile = folder if folder in ("debug", "release", "dist") else None
         # For the files of the part that runs.
         self.folder = None
+        # A limit for the disk of each broker.
+        self.writes_a_second = None
         self.rows = []
         self.notes = []
         self.objections = None
@@ -56,7 +58,7 @@ class Bench:
 
     def wanted_beyond(self, *words):
         """Whether any measure is to be taken that is not called by one of `words`."""
-        return not self.only or not all(any(word.startswith(it) for word in words) for it in self.only)
+        return not self.only or not all(any(word.startswith(it) or it.startswith(word) for word in words) for it in self.only)
 
     def binary(self, kind):
         """The binary of a side, if it is not the one under test."""
