@@ -45,10 +45,11 @@ def on_dirs(cluster: Cluster, dirs: dict[int, list[pathlib.Path]]) -> Cluster:
     return cluster
 
 
-def new_milena(folder: pathlib.Path, count: int = 1, disks: int = 1) -> Cluster:
+def new_milena(folder: pathlib.Path, count: int = 1, disks: int = 1, caches: bool = False) -> Cluster:
+    """Only a broker that `caches` can be exported right after a kill: any other leaves a journal."""
     nodes = range(1, count + 1)
     dirs = {i: [folder / f"data-{i}-{disk}" for disk in range(disks)] for i in nodes}
-    return on_dirs(Cluster(folder, count=count), dirs)
+    return on_dirs(Cluster(folder, {"milena.write.caching": "true"} if caches else None, count), dirs)
 
 
 def export(

@@ -1,11 +1,12 @@
 """Data directories that hold a little of everything, and the brokers that open them."""
 
+import functools
 import json
 import pathlib
 import subprocess
 import time
 
-from confluent_kafka import Consumer, Producer, TopicPartition
+from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewPartitions, NewTopic
 
 from harness.broker import Broker
@@ -287,5 +288,7 @@ class Writer:
                 )
                 for p in range(3)
             ]
-            consumer.commit(offsets=positions, asynchronous=False)
+            # A new Apache Kafka may still be loading its coordinator.
+            commit = functools.partial(consumer.commit, offsets=positions, asynchronous=False)
+            until(commit, ignoring=KafkaException)
             consumer.close()

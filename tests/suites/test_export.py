@@ -295,7 +295,7 @@ def test_apache_kafka_goes_on_where_milena_stopped(filled, tmp_path, version):
 @pytest.mark.parametrize(("version", "is_killed"), [(CURRENT, False), (LAST_OF_3, True), (None, False), (None, True)])
 def test_three_nodes_under_load_lose_nothing(tmp_path, version, is_killed):
     """Without a version the export is imported again."""
-    with new_milena(tmp_path / "milena", 3) as cluster:
+    with new_milena(tmp_path / "milena", 3, caches=is_killed) as cluster:
         producers = fill(cluster)
         cluster.create("load", min_insync_replicas=2)
         seen = everything(cluster)
@@ -318,7 +318,10 @@ def test_three_nodes_under_load_lose_nothing(tmp_path, version, is_killed):
     with after:
         after.wait_whole("load")
         changed = differences(seen, everything(after))
-        assert [line for line in changed if "committed/load-" not in line] == []
+        # Apache Kafka has no default for a single topic, so the minimum of three replicas becomes a setting.
+        minimums = [line for line in changed if line.endswith("/min.insync.replicas: None is now 2")]
+        assert minimums
+        assert [line for line in changed if "committed/load-" not in line] == minimums
         verdict(load, read_all(after.bootstrap, "load"), tmp_path)
         producers.go_on(after)
 
@@ -427,7 +430,7 @@ def test_apache_kafka_reads_an_interim_snapshot_of_the_producers(tmp_path, end):
     def send(sequence):
         return producers.produce(0, wire.batch(records=[(b"k", bytes(300_000))], producer=(id, 0, sequence)), None)
 
-    with new_milena(tmp_path / "milena") as cluster:
+    with new_milena(tmp_path / "milena", caches=end is Broker.kill) as cluster:
         producers = Producers(cluster)
         producers.begin()
         id = producers.new_id()

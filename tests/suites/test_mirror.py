@@ -433,6 +433,9 @@ def test_failover_needs_no_source_and_an_unknown_lag_is_not_zero(tmp_path):
         write(source, "t", "a")
         mirror = Mirror(target).create(source.address)
         mirror.wait_ends("t", 1)
+        # The end of the first copy is noted with the source's next answer after the flush.
+        write(source, "t", "b")
+        mirror.wait_ends("t", 2)
         source.kill()
         target.stop()
         target.start()
@@ -440,7 +443,7 @@ def test_failover_needs_no_source_and_an_unknown_lag_is_not_zero(tmp_path):
         assert metric(mirror, "lag_records") == []
         assert "cannot be reached" in mirror.run("promote", "--timeout", "3s", code=1).stderr
         assert re.search("t +mirroring +unknown +unknown", mirror.run("failover").stdout)
-        assert produce(target, "t")["base_offset"] == 1
+        assert produce(target, "t")["base_offset"] == 2
 
 
 @pytest.mark.full

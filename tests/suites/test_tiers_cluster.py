@@ -71,7 +71,14 @@ def check_kills_and_restore(folder, store, outage):
     outage(True)
     outage(False)
     with Cluster(folder / "new", settings) as cluster:
-        milena(cluster.brokers[1], "cluster", "restore", "--from", settings["milena.tier.store"])
+        # The faulty store may refuse all three attempts of a request.
+        restored = until(
+            lambda: milena(
+                cluster.brokers[1], "cluster", "restore", "--from", settings["milena.tier.store"], code=None
+            ),
+            meets=lambda it: "run the command again" not in it.stderr,
+        )
+        assert restored.returncode == 0, restored.stderr
         assert sorted(read_all(cluster.bootstrap, "t")) == records
         assert mirrors.committed(cluster.brokers[cluster.coordinator("billing")], "billing", "t")[0] == 120
         write(types.SimpleNamespace(address=cluster.bootstrap), "t", 7)
