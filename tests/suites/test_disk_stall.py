@@ -5,6 +5,8 @@ Three brokers, each on an ext4 image that `fsfreeze` holds still.
 """
 
 import contextlib
+import re
+import subprocess
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
@@ -17,12 +19,12 @@ from confluent_kafka import (
     Producer,
     TopicPartition,
 )
-from harness.broker import KIND
+from harness.broker import KIND, MILENA
 from harness.cluster import Cluster, Load, judged
 from harness.disks import ext4_disk, held_still
 from harness.drivers import NEUTRAL
 from harness.waiting import until
-from harness.wire import Peer
+from harness.wire import Peer, create_topic
 
 pytestmark = pytest.mark.skipif(
     KIND == "apache", reason="it is about Milena's own detection of dead disks"
@@ -146,12 +148,15 @@ def test_writes_go_on_without_one_stalled_disk(cluster, topic, whose):
         load.wait_acked(20)
         with held_still([cluster.brokers[stalled].data]):
             load.wait_acked(100)
-            grown = [{"name": topic, "count": 4, "assignments": [{"broker_ids": others}]}]
-            answer = cluster.ask("CreatePartitions", 1, to=others[0], topics=grown, timeout_ms=10_000, validate_only=False)
-            assert answer["results"][0]["error_code"] == 0
+            with Peer(cluster.brokers[others[0]].address) as peer:
+                assert create_topic(peer, f"{topic}-new", 1, 3)["error_code"] == 0
             seen = cluster.metadata([topic], to=others[0])
-            assert [sorted(it["isr_nodes"]) for it in seen["topics"][0]["partitions"]] == [others] * 4
+            assert [sorted(it["isr_nodes"]) for it in seen["topics"][0]["partitions"]] == [others] * 3
             assert len(seen["brokers"]) == 3, "it is fenced"
+            for command in (["cluster", "health"], ["doctor"]):
+                words = [MILENA, *command, "-b", cluster.brokers[others[0]].address]
+                said = subprocess.run(words, capture_output=True, text=True, timeout=60).stdout
+                assert re.search(f"disk of broker {stalled} stands still|broker {stalled} serves no client", said), said
         load.wait_acked(20)
         cluster.wait_whole(topic)
         assert judged(cluster, load) == []
@@ -171,3 +176,22 @@ def test_stalled_disk_stays_where_the_minimum_needs_it(cluster, topic):
         assert sorted(cluster.partitions(topic, to=1)[0]["isr_nodes"]) == [1, 2, 3]
         assert producer.flush(0.5) == 1
     assert (producer.flush(30), outcomes) == (0, [None])
+
+
+def test_second_stall_right_after_the_first(cluster, topic):
+    """The first broker is still out of sync. It must return, also to the partition that the second one leads."""
+    cluster.create(topic, assignment=[[1, 2, 3], [2, 3, 1], [3, 1, 2]])
+    load = Load(NEUTRAL, cluster, topic, 3, every_ms=20)
+    try:
+        for stalled, others in [(1, [2, 3]), (2, [1, 3])]:
+            with held_still([cluster.brokers[stalled].data]):
+                until(
+                    lambda: [sorted(it["isr_nodes"]) for it in cluster.partitions(topic, to=3).values()] == [others] * 3,
+                    f"broker {stalled} stays in sync",
+                )
+                load.wait_acked(20)
+                assert len(cluster.metadata([], to=3)["brokers"]) == 3, "it is fenced"
+        cluster.wait_whole(topic)
+        assert judged(cluster, load) == []
+    finally:
+        load.kill()

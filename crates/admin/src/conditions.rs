@@ -13,7 +13,7 @@ use crate::reports;
 /// Longest wait for the report of a broker that is starting.
 const STARTING_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The fenced brokers by id.
+/// The fenced brokers by id, and those that serve no client because their disks have stalled.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Fenced(pub BTreeMap<i32, BrokerReport>);
 
@@ -24,13 +24,15 @@ impl Fenced {
         let fenced = members.brokers.iter().filter(|it| it.fenced);
         let mut found = Self::unknown(members);
         let asked = members.controller.filter(|id| live.contains(id)).or(live.first().copied());
-        if let Some(asked) = asked.filter(|_| !found.0.is_empty()) {
+        if let Some(asked) = asked.filter(|_| members.brokers.len() > 1 || !found.0.is_empty()) {
             let answers = reports::ask::<Vec<BrokerReport>>(client, &[asked], &ReportQuery::Brokers).await;
             // A broker may have been unfenced since it was listed.
             for report in
                 answers.into_values().flatten().flatten().filter(|it| it.condition != BrokerCondition::Up)
             {
-                found.0.entry(report.id).and_modify(|it| *it = report);
+                if found.0.contains_key(&report.id) || report.condition == BrokerCondition::DiskStandsStill {
+                    found.0.insert(report.id, report);
+                }
             }
         }
         let answering = found.answering();
@@ -127,7 +129,8 @@ pub fn advice(broker: &BrokerReport) -> (String, String) {
             "enlarge the volume or delete other files on it; milena cluster balance shows whether replicas move away",
         ),
         BrokerCondition::DiskStandsStill => {
-            ("it runs, but its disk finishes no write", "check the device with dmesg and iostat -x 1")
+            let problem = format!("broker {id} serves no client: it runs, but its disk finishes no write");
+            return (problem, "check the device with dmesg and iostat -x 1".to_owned());
         }
         BrokerCondition::Starting => {
             ("it is starting", "wait; milena health --ready on its machine says for what")

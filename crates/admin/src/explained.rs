@@ -245,7 +245,8 @@ impl Facts {
             () if self.leader.is_none() && self.live.contains(&id) => "is alive, and has no leader to copy from".to_owned(),
             () if self.adding.contains(&id) => "is being added and still copies".to_owned(),
             () if !self.live.contains(&id) => format!("is {}", self.absence(id)),
-            () => "is alive but behind: it catches up, or its disk or network is too slow (replica.lag.time.max.ms)"
+            () => "is alive but behind: it catches up, or its disk has stalled lately, or its disk or network is too slow \
+                   (replica.lag.time.max.ms)"
                 .to_owned(),
         };
         let eligible = if self.elr.contains(&id) {

@@ -223,7 +223,7 @@ impl Health {
         if !missed.is_empty() {
             reasons.push(format!("{} fenced", counted(missed.len(), "broker")));
         }
-        for broker in missed {
+        for broker in fenced.0.values().filter(|it| !conditions::is_retired(it)) {
             match broker.condition {
                 BrokerCondition::DiskFull => {
                     reasons.push(format!("the disk of broker {} is full", broker.id))

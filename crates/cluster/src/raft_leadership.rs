@@ -33,6 +33,6 @@ pub async fn transfer(group: &GroupHandle, is_fit: impl Fn(NodeId) -> bool) {
     let mut leader = group.leader();
     let led_by_another = leader.wait_for(|now| now.leader.is_some_and(|id: NodeId| id != me));
     if timeout(TRANSFER + group.round_trip() * 4, led_by_another).await.is_err() {
-        warn!(group = %group.id(), to = %successor, "leadership not taken over in time");
+        warn!(group = %group.id(), to = %successor, "this node has not learnt of a new leader in time");
     }
 }

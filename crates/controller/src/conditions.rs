@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use milena_metadata::decide::broker_lists::BrokerList;
 use milena_metadata::{Broker, BrokerId, Image};
-use milena_peer::liveness::{PeerHealth, PeerState, Wants};
+use milena_peer::liveness::{DiskState, PeerHealth, PeerState, Wants};
 use milena_reports::{BrokerCondition, BrokerReport};
 
 /// All registered brokers. `health` is empty on a single node.
@@ -47,6 +47,9 @@ fn condition(
         // A single node has no heartbeats.
         PeerState::Unknown if is_fenced || peer.is_some() => BrokerCondition::Unknown,
         PeerState::Unknown => BrokerCondition::Up,
+        PeerState::Alive if saying.disk == DiskState::Stalled && !saying.disk_full => {
+            BrokerCondition::DiskStandsStill
+        }
         PeerState::Alive if !is_fenced => BrokerCondition::Up,
         PeerState::Alive if saying.disk_full => BrokerCondition::DiskFull,
         PeerState::Alive if saying.disk_still_ms > 0 => BrokerCondition::DiskStandsStill,
@@ -71,6 +74,7 @@ mod tests {
         let (alive, dead) = (PeerState::Alive, PeerState::Dead(Cause::Refused));
         for (is_fenced, state, saying, want) in [
             (false, alive, usual, Up),
+            (false, alive, HeartbeatBody { disk: DiskState::Stalled, ..usual }, DiskStandsStill),
             (true, alive, full, DiskFull),
             (true, dead, full, Down),
             (true, alive, HeartbeatBody { disk_still_ms: 20_000, ..usual }, DiskStandsStill),

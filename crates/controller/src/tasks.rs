@@ -288,7 +288,7 @@ impl ControllerTasks {
                     let led = elections.iter().filter(|it| it.from == Some(*id));
                     warn!(
                         broker = %id, term, index, moved = led.clone().count(), event = "disk",
-                        "a broker leaves the in-sync replicas: its disk has stalled"
+                        "other replicas take over from a broker whose disk has stalled"
                     );
                     led.take(MAX_LOGGED_ELECTIONS)
                         .for_each(|it| it.log("its leader's disk has stalled", None));

@@ -64,13 +64,17 @@ impl DiskPause {
         self.others_sound_since =
             (is_paused && facts.most_are_sound).then(|| self.others_sound_since.unwrap_or(now));
         let is_confirmed = self.others_sound_since.is_some_and(|since| now - since >= CONFIRMED);
-        if is_confirmed && !self.is_stalled {
+        // It is no relapse while the replicas are still out.
+        if is_confirmed && !self.is_stalled && now >= self.backs_off_until {
             let is_relapse = now < self.backs_off_until + MEMORY;
             self.back_off = (self.back_off * if is_relapse { 4 } else { 0 }).clamp(FIRST_BACK_OFF, MEMORY);
         }
         self.is_stalled = is_paused && (self.is_stalled || is_confirmed);
         if self.is_stalled {
             self.backs_off_until = now + self.back_off;
+        } else if facts.is_asked && is_sound {
+            // The other node can leave its ISRs only when these replicas are back.
+            self.backs_off_until = self.backs_off_until.min(now);
         }
         let state = match (self.is_stalled, is_paused, is_sound) {
             (true, ..) => DiskState::Stalled,
@@ -155,14 +159,33 @@ mod tests {
         }
     }
 
+    fn stall(node: &mut DiskPause, now: &mut Duration) {
+        while node.look(ALONE, *now).state != DiskState::Stalled {
+            *now += STEP;
+        }
+    }
+
+    #[test]
+    fn back_off_does_not_grow_before_it_has_ended_and_ends_when_another_disk_pauses() {
+        let (mut node, mut now) = (DiskPause::default(), Duration::ZERO);
+        let calm = Facts { is_paused: false, ..ALONE };
+        for _ in 0..4 {
+            stall(&mut node, &mut now);
+            assert!(node.look(calm, now).backs_off);
+        }
+        assert_eq!(node.backs_off_until, now + FIRST_BACK_OFF);
+        let asked = Facts { is_asked: true, ..calm };
+        assert!(node.look(asked, now).backs_off, "its own disk is untested");
+        node.probed(now);
+        assert!(!node.look(asked, now).backs_off && !node.look(calm, now + STEP).backs_off);
+    }
+
     #[test]
     fn replicas_return_later_after_each_relapse() {
         let (mut node, mut now) = (DiskPause::default(), Duration::ZERO);
         let seconds_out = [0, 1, 1, 100, 1, 121].map(|calm_s| {
             now += Duration::from_secs(calm_s);
-            while node.look(ALONE, now).state != DiskState::Stalled {
-                now += STEP;
-            }
+            stall(&mut node, &mut now);
             let ended = now;
             while node.look(Facts { is_paused: false, ..ALONE }, now).backs_off {
                 now += STEP;

@@ -45,7 +45,7 @@ pub enum BrokerCondition {
     Starting,
     /// It runs, and is fenced because the disk with its metadata log is full.
     DiskFull,
-    /// It runs, and is fenced because its disk finishes no write.
+    /// It runs, but its disk finishes no write. It is fenced if that lasts.
     DiskStandsStill,
     /// It was told to stop, and hands its partitions over.
     ShuttingDown,

@@ -62,7 +62,7 @@ fn topics_with(
 
 fn members(found: &Examination, out: &mut Diagnosis) {
     let fenced: Vec<_> = found.members.brokers.iter().filter(|it| it.fenced).map(|it| it.id).collect();
-    for id in &fenced {
+    for id in BTreeSet::from_iter(fenced.iter().chain(found.fenced.0.keys())) {
         let (problem, fix) = conditions::advice(&found.fenced.get(*id));
         out.add(Cluster, "fenced-broker", problem, &fix);
     }

@@ -5,19 +5,18 @@ use std::io::{self, Write};
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_cluster::Committed;
+use futures_util::future::join_all;
 use milena_cluster::liveness::{Liveness, node};
-use milena_disk::Stillness;
+use milena_cluster::{Committed, raft_leadership};
+use milena_disk::{Health, SpaceLevel, Stillness};
 use milena_peer::liveness::disk_pause::{DiskPause, Facts, Verdict};
-use milena_peer::liveness::{DiskState, PeerState};
+use milena_peer::liveness::{DiskState, PeerState, Wants};
 use milena_quorum::{GroupHandle, NodeId};
 use milena_replica_manager::data_dirs::DataDirs;
 use tokio::sync::oneshot::error::TryRecvError;
 use tokio::sync::{oneshot, watch};
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{info, warn};
-
-use crate::node::disk_stall::hand_over;
 
 /// Interval between looks while anything is going on.
 const TICK: Duration = Duration::from_millis(20);
@@ -42,7 +41,9 @@ impl ShortStalls {
     /// Runs until the disks are no longer watched.
     pub(super) async fn run(self, stillness: watch::Receiver<Stillness>) {
         let (sender, verdicts) = watch::channel(Verdict::default());
-        tokio::join!(self.decide(stillness, sender), self.give_way(verdicts));
+        let resigning =
+            join_all(self.groups.iter().map(|it| self.resign(it, stillness.clone(), verdicts.clone())));
+        tokio::join!(self.decide(stillness, sender), self.send_clients_away(verdicts), resigning);
     }
 
     async fn decide(&self, mut stillness: watch::Receiver<Stillness>, verdicts: watch::Sender<Verdict>) {
@@ -95,7 +96,8 @@ impl ShortStalls {
     fn begin_probe(&self) -> oneshot::Receiver<io::Result<()>> {
         let (data_dirs, (sender, result)) = (Arc::clone(&self.data_dirs), oneshot::channel());
         let flush = move || {
-            data_dirs.all().iter().filter(|dir| dir.health().failure().is_none()).try_for_each(|dir| {
+            let is_used = |health: &Health| health.failure().is_none() && health.level() != SpaceLevel::Full;
+            data_dirs.all().iter().filter(|dir| is_used(&dir.health())).try_for_each(|dir| {
                 let mut file = tempfile::tempfile_in(dir.root())?;
                 file.write_all(&[0]).and_then(|()| file.sync_data())
             })
@@ -104,16 +106,47 @@ impl ShortStalls {
         result
     }
 
-    async fn give_way(&self, mut verdicts: watch::Receiver<Verdict>) {
+    /// Transfers the leadership of a Raft group whenever this node has it during a stall. A node whose Raft log is on the
+    /// stalled disk never learns that it has succeeded, so it tries once in each term.
+    async fn resign(
+        &self,
+        group: &GroupHandle,
+        mut stillness: watch::Receiver<Stillness>,
+        mut verdicts: watch::Receiver<Verdict>,
+    ) {
+        let (peers, mut leader, mut resigned_in) = (self.liveness.peers(), group.leader(), None);
+        let is_fit = |id: NodeId| {
+            peers.borrow().get(&id).is_some_and(|it| {
+                let has_disk = it.saying.disk_still_ms == 0 && !it.saying.disk.stands_still();
+                it.state == PeerState::Alive && has_disk && it.saying.wants != Wants::Shutdown
+            })
+        };
+        loop {
+            let is_at_limit = !stillness.borrow_and_update().standstill.is_zero();
+            let is_stalled = verdicts.borrow_and_update().state == DiskState::Stalled || is_at_limit;
+            let now = *leader.borrow_and_update();
+            resigned_in = resigned_in.filter(|_| is_stalled);
+            if is_stalled && now.is_self && resigned_in.replace(now.term) != Some(now.term) {
+                info!(group = %group.id(), "transferring leadership: the disk has stalled");
+                raft_leadership::transfer(group, is_fit).await;
+            }
+            let changed = tokio::select! {
+                changed = stillness.changed() => changed,
+                changed = verdicts.changed() => changed,
+                changed = leader.changed() => changed,
+            };
+            if changed.is_err() {
+                return;
+            }
+        }
+    }
+
+    async fn send_clients_away(&self, mut verdicts: watch::Receiver<Verdict>) {
         while verdicts.wait_for(|it| it.state == DiskState::Stalled).await.is_ok() {
             warn!(event = "disk", "the disk has stalled while those of other nodes work: they take over");
             let (began, before) = (Instant::now(), self.applied_by_others());
-            // This node may not learn who follows it, so it does not wait for that.
-            let elected = async {
-                let _ = timeout(ELECTION_TIME, until(|| self.applied_by_others() > before)).await;
-                self.given_way.send_replace(true);
-            };
-            tokio::join!(hand_over(&self.groups, &self.liveness), elected);
+            let _ = timeout(ELECTION_TIME, until(|| self.applied_by_others() > before)).await;
+            self.given_way.send_replace(true);
             if verdicts.wait_for(|it| it.state != DiskState::Stalled).await.is_err() {
                 return;
             }

@@ -1,20 +1,17 @@
-//! Watches the disks, and handles one that has finished no write for `milena.disk.stall.timeout.ms`: the broker transfers
-//! its Raft leaderships, reports the stall so that the controller fences it, and then closes its client connections.
+//! Watches the disks, and reports one that has finished no write for `milena.disk.stall.timeout.ms`, so that the
+//! controller fences the broker.
 //!
-//! [`super::disk_pause`] handles shorter stalls. All of this runs on the control runtime and never waits for a disk.
+//! [`super::disk_pause`] handles shorter stalls and the Raft groups. All of this runs on the control runtime and never
+//! waits for a disk.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
-use futures_util::future::join_all;
 use milena_cluster::liveness::{Liveness, configured_session};
-use milena_cluster::raft_leadership;
 use milena_config::BrokerConfig;
 use milena_controller::fencing::disk_stall_limit;
 use milena_disk::{Limits, Stillness, Watch};
-use milena_peer::liveness::PeerState;
 use milena_peer::liveness::disk_pause::PAUSE;
-use milena_quorum::{GroupHandle, NodeId};
 use milena_replica_manager::data_dir::DataDir;
 use milena_server_common::task;
 use tokio::runtime::Handle;
@@ -65,8 +62,6 @@ impl DiskStall {
     /// Reacts to stalls on `control` until the node stops.
     pub(crate) fn follow(&self, member: &Member, liveness: &Liveness, control: &Handle) {
         let Member { quorum, shutdown, .. } = member;
-        let handing_over = hand_over_at_limit(quorum.groups(), liveness.clone(), self.stillness());
-        control.spawn(task::critical_until("hand-over after a disk stall", shutdown, handing_over));
         control.spawn(task::critical_until(
             "disk stall reports",
             shutdown,
@@ -128,36 +123,6 @@ fn watch_one(
         }
     };
     milena_disk::watch(data_dir.health(), data_dir.root(), limits, milena_peer::liveness::urgent, report)
-}
-
-/// Transfers the leaderships of the Raft groups to nodes whose disks work.
-pub(super) async fn hand_over(groups: &[GroupHandle], liveness: &Liveness) {
-    let peers = liveness.peers();
-    let is_fit = |id: NodeId| {
-        peers.borrow().get(&id).is_some_and(|it| {
-            it.state == PeerState::Alive && it.saying.disk_still_ms == 0 && !it.saying.disk.stands_still()
-        })
-    };
-    let led = groups.iter().filter(|it| it.leader().borrow().is_self);
-    let transfers = Vec::from_iter(led.map(|group| {
-        info!(group = %group.id(), "transferring leadership: the disk has stalled");
-        raft_leadership::transfer(group, is_fit)
-    }));
-    join_all(transfers).await;
-}
-
-/// Does so once for each stall that reaches the limit.
-async fn hand_over_at_limit(
-    groups: [GroupHandle; 4],
-    liveness: Liveness,
-    mut stillness: watch::Receiver<Stillness>,
-) {
-    while stillness.wait_for(|it| !it.standstill.is_zero()).await.is_ok() {
-        hand_over(&groups, &liveness).await;
-        if stillness.wait_for(|it| it.standstill.is_zero()).await.is_err() {
-            return;
-        }
-    }
 }
 
 /// Reports stalls in heartbeats.

@@ -6,15 +6,14 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use futures_util::stream::{FuturesUnordered, StreamExt};
-use milena_cluster::liveness::broker;
 use milena_peer::Peers;
 use milena_peer::transactions::Transactional;
-use milena_peer::transactions::message::{Marker, WriteMarkersRequest, WriteMarkersResponse};
+use milena_peer::transactions::message::{Marker, Partition, WriteMarkersRequest, WriteMarkersResponse};
 use milena_quorum::NodeId;
 use milena_server_common::view::View;
 use milena_wire::ErrorCode;
 
-use super::verifier::error_code;
+use super::verifier::{error_code, topic_id};
 
 /// Most transactions in one call.
 const BATCH: usize = 256;
@@ -128,22 +127,31 @@ async fn call(
     view: Arc<View>,
 ) -> (Key, Vec<Written>) {
     let request = WriteMarkersRequest { markers: jobs.iter().map(|job| job.marker.clone()).collect() };
-    let answer = match (local, peers) {
-        (Some(local), _) => tokio::time::timeout(TIMEOUT, local.write_markers(request)).await.ok(),
-        (None, Some(peers)) => tokio::select! {
-            biased;
-            answer = peers.write_markers(key.0, request, TIMEOUT) => answer.ok(),
-            () = fenced(&view, key.0) => None,
-        },
-        (None, None) => None,
+    let answering = async {
+        match (local, peers) {
+            (Some(local), _) => tokio::time::timeout(TIMEOUT, local.write_markers(request)).await.ok(),
+            (None, Some(peers)) => peers.write_markers(key.0, request, TIMEOUT).await.ok(),
+            (None, None) => None,
+        }
+    };
+    let answer = tokio::select! {
+        biased;
+        answer = answering => answer,
+        () = outdated(&view, &jobs) => None,
     };
     (key, written(jobs, answer))
 }
 
-/// Waits until a broker leads nothing. If its machine is gone or paused, calls to it would last until their time-out.
-async fn fenced(view: &View, leader: NodeId) {
+/// Waits until one of the partitions has another leader epoch. If the former leader's machine or disk is paused, the call
+/// would last until its time-out.
+async fn outdated(view: &View, jobs: &[MarkerJob]) {
+    let are_current = || {
+        let image = view.image();
+        let epoch = |at: &Partition| Some(image.stored_partition(topic_id(at), at.index)?.leader_epoch.0);
+        jobs.iter().flat_map(|job| &job.marker.partitions).all(|at| epoch(at) == at.leader_epoch)
+    };
     let mut changes = view.indexes();
-    while view.image().broker(broker(leader)).is_some_and(|it| !it.fenced) {
+    while are_current() {
         changes.changed().await.expect("`view` has the sender");
     }
 }
@@ -166,7 +174,7 @@ fn written(jobs: Vec<MarkerJob>, answer: Option<WriteMarkersResponse>) -> Vec<Wr
 #[cfg(test)]
 mod tests {
     use super::*;
-    use milena_peer::transactions::message::{MarkerResult, Partition};
+    use milena_peer::transactions::message::MarkerResult;
 
     fn job(id: &str, partitions: usize) -> MarkerJob {
         let partitions = vec![Partition::default(); partitions];

@@ -94,9 +94,9 @@ pub fn found_corrupt(
     Ok(Decision { records, answer: () })
 }
 
-/// Takes a broker whose disk has stalled out of its ISRs, and elects other leaders. It is not fenced, and stays wherever
-/// the replicas that are `sound` are fewer than `min.insync.replicas`, or no majority: such pauses are too usual to
-/// leave one copy.
+/// Elects other leaders for a broker whose disk has stalled, and takes it out of its ISRs. It is not fenced. It stays in an
+/// ISR whose `sound` replicas are fewer than `min.insync.replicas`, or no majority: such pauses are too usual to leave
+/// one copy. Even there another replica leads, from which a third one can catch up.
 pub fn stalled(
     image: &Image,
     config: &BrokerConfig,
@@ -110,8 +110,15 @@ pub fn stalled(
             && !partition.recovering
             && others() >= partition.effective_min_isr().max(partition.replicas.len() / 2 + 1)
     };
-    let leads = |_, _, partition: &Partition| partition.leader == Some(id) && leaves(partition);
-    let mut records = changes(image, config, leads, |change| step_out(change, id), &is_active);
+    let hands_over = |_, _, partition: &Partition| {
+        partition.leader == Some(id) && !partition.recovering && partition.isr.iter().any(|it| is_active(*it))
+    };
+    let change = |change: &mut PartitionChange<'_>| {
+        if leaves(change.before) {
+            step_out(change, id);
+        }
+    };
+    let mut records = changes(image, config, hands_over, change, &is_active);
     let is_alive = |other| image.is_active(other);
     for topic in image.stored_topics() {
         let followed =

@@ -231,27 +231,23 @@ fn leader_with_rotten_batches_leaves_them_to_others_if_enough_are_in_sync() {
 #[test]
 fn broker_with_a_stalled_disk_leaves_the_isrs_that_keep_their_minimum_and_a_majority() {
     let mut lab = Lab::of(4);
-    lab.assign("t", &[&[1, 2, 3], &[2, 1, 3], &[1, 2], &[1], &[1, 2, 4], &[1, 4, 2, 3]]);
-    let epoch_of_follower = lab.partition("t", 1).leader_epoch;
+    let placed: [&[i32]; 5] = [&[1, 2, 3], &[2, 1, 3], &[1, 2], &[1], &[1, 4, 2]];
+    for (name, replicas) in placed.iter().enumerate() {
+        lab.assign(&name.to_string(), &[replicas]);
+    }
+    let epoch_of_follower = lab.partition("1", 0).leader_epoch;
+    // The disk of broker 4 does not work either.
     let ask = |lab: &Lab| directories::stalled(lab.image(), &lab.config, BrokerId(1), |id| id != BrokerId(4));
+    let state = |lab: &Lab, name: &str| (lab.shape(name, 0).1, lab.shape(name, 0).3.unwrap());
     lab.commit(ask(&lab));
-    let states =
-        |lab: &Lab| [0, 1, 2, 3, 4, 5].map(|index| lab.shape("t", index)).map(|it| (it.1, it.3.unwrap()));
-    let want = [
-        (vec![2, 3], 2),
-        (vec![2, 3], 2),
-        (vec![1, 2], 1),
-        (vec![1], 1),
-        // The disk of broker 4 does not work either.
-        (vec![1, 2, 4], 1),
-        (vec![1, 4, 2, 3], 1),
-    ];
-    assert_eq!(states(&lab), want);
-    assert!(lab.partition("t", 1).leader_epoch > epoch_of_follower);
+    let want = [(vec![2, 3], 2), (vec![2, 3], 2), (vec![1, 2], 2), (vec![1], 1), (vec![1, 4, 2], 2)];
+    assert_eq!(["0", "1", "2", "3", "4"].map(|name| state(&lab, name)), want);
+    assert!(lab.partition("1", 0).leader_epoch > epoch_of_follower);
     assert!(lab.image().is_active(BrokerId(1)));
     assert_eq!(ask(&lab).records, []);
 
     let mut strict = Lab::of(3).configured(&[("min.insync.replicas", "3")]);
-    strict.assign("t", &[&[1, 2, 3], &[2, 1, 3]]);
-    assert_eq!(ask(&strict).records, []);
+    strict.assign("t", &[&[1, 2, 3]]);
+    strict.commit(ask(&strict));
+    assert_eq!(state(&strict, "t").0, [1, 2, 3]);
 }

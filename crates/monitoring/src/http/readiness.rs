@@ -10,6 +10,7 @@ use milena_cluster::liveness::{Liveness, MAX_LAG, broker};
 use milena_cluster::raft_leadership::is_followed;
 use milena_controller::stops::has_too_few;
 use milena_metadata::{BrokerId, Image, Partition};
+use milena_peer::liveness::DiskState;
 use milena_quorum::GroupHandle;
 use milena_reports::StopReport;
 use milena_reports::words::some_of;
@@ -43,6 +44,9 @@ impl Readiness {
         readiness.reasons.extend(rafts.iter().filter_map(|raft| lag(services, raft)));
         if let Some(liveness) = &services.cluster.liveness {
             readiness.count_votes(rafts, liveness);
+            if liveness.heartbeat_body().disk == DiskState::Stalled {
+                readiness.reasons.push("its disk has stalled".to_owned());
+            }
         }
         let stalls = crate::progress::report(services).stalls(services.cluster.broker_id.0);
         readiness.stalls = stalls.into_iter().map(|it| it.problem).collect();
