@@ -3,7 +3,6 @@
 
 import json
 import os
-import re
 
 import pytest
 from harness.broker import KIND, MILENA
@@ -14,12 +13,19 @@ pytestmark = pytest.mark.skipif(KIND != "milena", reason="the drill starts Milen
 UNPRIVILEGED = ["setpriv", "--bounding-set=-all", "--inh-caps=-all"] if os.geteuid() == 0 else []
 
 
+def has_dropped_nothing(report):
+    """In all rounds together."""
+    if report.startswith("{"):
+        return json.loads(report)["summary"]["power_loss"]["dropped_bytes"] == 0
+    return ": NOTHING" in report
+
+
 def drill(directory, *flags, code, **limits):
     words = ["drill", "power-loss-all", "--directory", directory, "--every", "4ms", "--for", "1ms", *flags]
     # Any process that syncs this file system just then leaves nothing to drop.
     for _ in range(5):
         done = run(*UNPRIVILEGED, MILENA, *words, code=None, **limits)
-        if not re.search(r': NOTHING|"dropped_bytes": ?0\b', done.stdout):
+        if done.returncode != 0 or not has_dropped_nothing(done.stdout):
             break
     if "is not possible here" in done.stderr:
         pytest.skip(done.stderr)

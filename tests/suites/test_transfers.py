@@ -189,16 +189,15 @@ def test_copy_is_as_durable_as_its_brokers_allow_and_commands_name_the_rest(tmp_
 
     with (
         Cluster(tmp_path / "source") as source,
-        Cluster(tmp_path / "equal", {"default.replication.factor": "1"}) as equal,
+        Cluster(tmp_path / "equal", {"default.replication.factor": "1", "min.insync.replicas": "1"}) as equal,
         Broker(tmp_path / "small") as small,
     ):
-        source.create("t", partitions=1)
+        source.create("t", partitions=1, min_insync_replicas=1)
         equal.brokers[3].stop()
         whole = Mirror(equal.brokers[1]).create(source.bootstrap)
-        assert len(equal.partitions("t")[0]["replica_nodes"]) == 3 and minimum(whole.target) == "2"
-        for value in "12":
-            milena(source.brokers[1], "config", "alter", "topic", "t", "--set", f"min.insync.replicas={value}")
-            until(lambda value=value: minimum(whole.target) == value)
+        assert len(equal.partitions("t")[0]["replica_nodes"]) == 3 and minimum(whole.target) == "1"
+        milena(source.brokers[1], "config", "alter", "topic", "t", "--set", "min.insync.replicas=2")
+        until(lambda: minimum(whole.target) == "2")
         assert "durable" not in whole.run("failover", "--dry-run").stderr
         milena(whole.target, "config", "alter", "topic", "t", "--set", "min.insync.replicas=1")
         assert "t: min.insync.replicas is 1, not 2" in whole.run("promote", "--quiet-time", "100ms").stderr
