@@ -270,7 +270,10 @@ async fn change_of_voters_is_finished_though_the_caller_gave_up() {
         let group = cluster.group(leader);
         let other = *cluster.voters.iter().find(|id| **id != leader).unwrap();
         let wanted = BTreeSet::from([leader, other]);
+        // Without a quorum the change cannot end on another thread before this one has given up.
+        cluster.switch.cut(leader);
         assert!(group.keep_voters(wanted.clone()).now_or_never().is_none());
+        cluster.switch.heal(leader);
         while group.status().voters != wanted {
             tokio::task::yield_now().await;
         }
