@@ -6,7 +6,7 @@ mod clients;
 pub(crate) mod controlled_shutdown;
 pub(crate) mod controller_role;
 pub(crate) mod coordinators;
-pub(crate) mod disk_pause;
+mod disk_pause;
 mod disk_stall;
 mod expired_copies;
 pub(crate) mod first_topics;

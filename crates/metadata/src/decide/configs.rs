@@ -498,12 +498,13 @@ pub(super) fn move_minimum(
         Resource::Broker(_) => config.with_dynamic(next, config.layer(milena_config::Layer::DynamicBroker)),
         _ => config.clone(),
     };
+    let inherited = TopicConfig::resolve(&Overrides::new(), &future).min_insync_replicas();
     let mut records = Vec::new();
     for topic in topics {
         let own = Resource::Topic(topic.name.to_string());
         let known = image.overrides(&own);
         let overrides = if *resource == own { next } else { &*known };
-        let minimum = default_minimum::of_partition(image, (config, &future), topic, overrides);
+        let minimum = default_minimum::of_partition(image, (config, &future, inherited), topic, overrides);
         let is_active = |id| image.is_active(id);
         for (index, partition) in topic.iter().filter(|(_, it)| it.min_insync_replicas != minimum(it)) {
             let mut change = PartitionChange::new(partition, &is_active);

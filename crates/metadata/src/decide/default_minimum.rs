@@ -60,15 +60,21 @@ pub(super) fn follow_replicas(image: &Image, config: &BrokerConfig, topic: &Topi
 }
 
 /// The minimum of each partition of a topic once the brokers have the settings `future`, and the topic has `overrides`.
+/// `inherited` is the minimum by `future` alone.
 pub(super) fn of_partition(
     image: &Image,
-    (config, future): (&BrokerConfig, &BrokerConfig),
+    (config, future, inherited): (&BrokerConfig, &BrokerConfig, i32),
     topic: &Topic,
     overrides: &Overrides,
 ) -> impl Fn(&Partition) -> i32 + use<> {
     let follows_replicas =
         applies(future, &topic.name, overrides) && controller_defaults::minimum(image, future).is_none();
-    let set = (!follows_replicas).then(|| TopicConfig::resolve(overrides, future).min_insync_replicas());
+    // Most topics have no minimum of their own, and there may be thousands.
+    let set =
+        (!follows_replicas).then(|| match [MIN_ISR, DEFAULT_MIN_ISR].map(|it| overrides.contains_key(it)) {
+            [false, false] => inherited,
+            _ => TopicConfig::resolve(overrides, future).min_insync_replicas(),
+        });
     let stays = follows_replicas && has_higher(image, config, topic);
     move |partition| match set {
         Some(minimum) => minimum,
