@@ -153,7 +153,10 @@ impl DrillArgs {
             Some(bootstrap) => (None, self.find_cluster(bootstrap).await?),
             None => {
                 let environment = self.prepare()?;
-                let mut nodes = Nodes::start(environment.places()?, &self.own.set, |_| Ok(()))?;
+                let compacts =
+                    matches!(self.fault, Fault::PowerLossAll).then(|| table::BROKER_SETTING.to_owned());
+                let settings = Vec::from_iter(compacts.into_iter().chain(self.own.set.iter().cloned()));
+                let mut nodes = Nodes::start(environment.places()?, &settings, |_| Ok(()))?;
                 nodes.log_in(&self.own.set, &self.security)?;
                 (Some(environment), nodes)
             }

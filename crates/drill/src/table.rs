@@ -21,6 +21,9 @@ const PAUSE: Duration = Duration::from_millis(10);
 const SETTINGS: [(&str, &str); 3] =
     [("cleanup.policy", "compact"), ("segment.ms", "300"), ("min.cleanable.dirty.ratio", "0.01")];
 
+/// A broker may not live for the default pause of its cleaner. It changes nothing but when logs are compacted.
+pub const BROKER_SETTING: &str = "log.cleaner.backoff.ms=200";
+
 /// The last acknowledged value of each key.
 pub type Acknowledged = BTreeMap<String, u64>;
 
