@@ -28,6 +28,8 @@ pub enum Kind {
     ZombieReply,
     /// A consumer skipped records.
     PollSkip,
+    /// A group has passed a record that none of its members was given.
+    GroupSkip,
     /// A consumer was given records again.
     NonmonotonicPoll,
     /// A reader of committed records was given a value of an aborted transaction.
@@ -47,7 +49,7 @@ pub enum Kind {
 }
 
 impl Kind {
-    pub const ALL: [Self; 18] = [
+    pub const ALL: [Self; 19] = [
         Self::LostWrite,
         Self::Unseen,
         Self::DirtyRead,
@@ -58,6 +60,7 @@ impl Kind {
         Self::NonmonotonicSend,
         Self::ZombieReply,
         Self::PollSkip,
+        Self::GroupSkip,
         Self::NonmonotonicPoll,
         Self::G1a,
         Self::PrecommittedRead,
@@ -81,6 +84,7 @@ impl Kind {
             Self::NonmonotonicSend => "nonmonotonic-send",
             Self::ZombieReply => "zombie-reply",
             Self::PollSkip => "poll-skip",
+            Self::GroupSkip => "group-skip",
             Self::NonmonotonicPoll => "nonmonotonic-poll",
             Self::G1a => "g1a",
             Self::PrecommittedRead => "precommitted-read",

@@ -14,6 +14,7 @@
 mod anomaly;
 mod commits;
 mod event;
+mod groups;
 mod history;
 mod order;
 mod owners;

@@ -372,6 +372,34 @@ fn histories_survive_their_written_form() {
 }
 
 #[test]
+fn group_gets_each_record_that_follows_its_first_read_of_the_topic() {
+    let records = [(0, 1), (1, 2), (2, 3)];
+    let history = |more: Vec<Event>| {
+        let sends = records.map(|(offset, value)| send(value, acked(offset, 1)));
+        let members = [assigned(0, 1, Some(1)), assigned(200, 2, Some(2)), poll(2, 210, &records[2..])];
+        sends.into_iter().chain(members).chain(more).chain(last_read(&records)).collect::<Vec<_>>()
+    };
+    let in_another_partition = |at| {
+        let (Event::Send(send), Event::Poll(poll)) = (send_by(2, 0, 7, acked(0, 1)), poll(1, at, &[(0, 7)]))
+        else {
+            unreachable!()
+        };
+        let partition = "orders-1".to_owned();
+        vec![
+            Event::Send(Send { partition: partition.clone(), ..send }),
+            Event::Poll(Poll { partition, ..poll }),
+        ]
+    };
+    // It may begin at the end.
+    is_clean(history(Vec::new()));
+    is_clean(history(in_another_partition(100)));
+    shows(history(in_another_partition(15)), &[(Kind::GroupSkip, 1)]);
+    shows(history(vec![poll(1, 100, &records[..1])]), &[(Kind::GroupSkip, 1)]);
+    is_clean(history(vec![poll(1, 100, &records[..2])]));
+    is_clean(history(vec![poll(1, 100, &records[..1]), commit(150, 5, 2, acked(0, 1))]));
+}
+
+#[test]
 fn every_kind_has_its_name() {
     for kind in Kind::ALL {
         assert_eq!(serde_json::to_value(kind).unwrap(), kind.name());

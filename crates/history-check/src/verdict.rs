@@ -68,6 +68,7 @@ pub fn check(history: &History) -> HistoryCheck {
     }
     polls::judge(history, &partitions, &transactions, &mut findings);
     commits::judge(history, &mut findings);
+    crate::groups::judge(history, &partitions, &transactions, &mut findings);
     owners::judge(history, &mut findings);
     findings
 }
