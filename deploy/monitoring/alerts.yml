@@ -167,6 +167,22 @@ groups:
         annotations:
           summary: "Group {{ $labels.group }} is ten minutes behind and does not catch up soon."
           action: "`milena group describe GROUP` shows partitions and members. Add consumers, or delete an unused group."
+      - alert: MilenaRetentionOvertakesGroup
+        expr: min by (kafka_cluster, group) (milena_consumergroup_seconds_until_loss)
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "Retention deletes unread records of group {{ $labels.group }} in {{ $value | humanizeDuration }}."
+          action: "Start or add consumers, raise the topic's retention, or delete an unused group."
+      - alert: MilenaGroupMissedRecords
+        # A series can begin above 0, as after a start.
+        expr: sum by (kafka_cluster, group) (increase(milena_consumergroup_missed_records_total[15m])) > 0
+          or sum by (kafka_cluster, group) (milena_consumergroup_missed_records_total
+            unless milena_consumergroup_missed_records_total offset 15m) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "Group {{ $labels.group }} has missed records, because its next ones were deleted."
+          action: "`milena cluster events --kind missed` has the partitions and offsets."
       - alert: MilenaGroupsOmitted
         expr: max by (kafka_cluster) (milena_consumergroup_omitted_groups) > 0
         for: 1h

@@ -9,6 +9,7 @@ import faults
 import handling  # noqa: F401  It adds its steps to the tables.
 import newcomers  # noqa: F401  It does too, with those of `networks`.
 import operators
+import routine  # noqa: F401  It does too.
 
 # The share of the runs that have each.
 FEATURES = {
@@ -47,6 +48,8 @@ SEPARATE_FEATURES = {
     "budgets": 0.25,
     # The voters have names, probes watch each fault, and half of the steps are of `networks` and `newcomers`.
     "links": 0.4,
+    # A third of the steps are of `routine`.
+    "routine": 0.3,
 }
 # The features and steps that take the brokers for all nodes of the cluster.
 NOT_WITH_CONTROLLERS = {
@@ -70,6 +73,8 @@ def features(seed: int) -> set[str]:
     draw = random.Random(f"features {seed}")
     own = {name for name, share in SEPARATE_FEATURES.items() if random.Random(f"{name} in {seed}").random() < share}
     has = own | {name for name, share in FEATURES.items() if draw.random() < share}
+    # The cluster would be below the level that these steps need.
+    has -= {"routine"} if "upgrade" in has else set()
     return (has | {"zones"}) - NOT_WITH_CONTROLLERS if "controllers" in has else has
 
 
@@ -82,7 +87,7 @@ def steps_of(feature: str, has: set[str]) -> list[str]:
 def steps(seed: int) -> Iterator[Step]:
     """Without end. A step is the same whichever others are left out."""
     draw, has = random.Random(f"steps {seed}"), features(seed)
-    usual = has - {"power", "handling", "zones", "links"}
+    usual = has - {"power", "handling", "zones", "links", "routine"}
     all_faults, beside, alone = (
         [name for name, (_, is_possible) in table.items() if is_possible(usual)]
         for table in (faults.ALL, operators.BESIDE_A_FAULT, operators.ALONE)
@@ -90,6 +95,7 @@ def steps(seed: int) -> Iterator[Step]:
     power, hands = random.Random(f"losses of power {seed}"), random.Random(f"handling {seed}")
     zones, network = random.Random(f"lost zones {seed}"), random.Random(f"network {seed}")
     acts, network_acts = steps_of("handling", has), steps_of("links", has)
+    chores, chore_acts = random.Random(f"routine {seed}"), steps_of("routine", has)
     for number in itertools.count(1):
         if draw.random() < 0.25:
             fault, operator = None, draw.choice(alone)
@@ -109,6 +115,8 @@ def steps(seed: int) -> Iterator[Step]:
             # It chooses among several ways.
             act = network.choice([*network_acts, "lost_long_packets", "lost_long_packets"])
             fault, operator = (act, operator if fault else None) if act in faults.ALL else (None, act)
+        if chore_acts and chores.random() < 1 / 3:
+            fault, operator = None, chores.choice(chore_acts)
         yield Step(number, fault, operator, draw.getrandbits(32))
 
 

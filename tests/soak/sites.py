@@ -203,6 +203,8 @@ class Site(Cluster):
         }
         if features & {"tiering", "backup"}:
             settings |= {"milena.tier.store": f"file://{self.store}", "milena.tier.max.delay.ms": "2000"}
+        if "routine" in features:
+            settings["offsets.retention.check.interval.ms"] = "1000"
         if "backup" in features:
             settings["milena.tier.backup"] = "true"
         if "flushing" not in features:

@@ -178,15 +178,10 @@ class World:
             expect(not partition.error, partition.error)
             return max(partition.offset, -1)
 
-        def move(admin):
-            # After a restore over a later topic, a client moves a group on only when it has seen the group's offset.
-            admin.list_consumer_group_offsets(at())["bookmark"].result(20)
-            return admin.alter_consumer_group_offsets(at(found + 1))
-
         rule = "a committed offset stays"
         found = insist(rule, lambda: answer(lambda it: it.list_consumer_group_offsets(at())))
         self.bookmark.judge(found)
-        insist(rule, lambda: answer(move))
+        insist(rule, lambda: answer(lambda it: it.alter_consumer_group_offsets(at(found + 1))))
         self.bookmark.note(found + 1, time.time())
 
     def read(self, topic: str) -> list[Read]:

@@ -1,5 +1,5 @@
 # suite: alerts, part cluster, needs promtool, full only, covers deploy/monitoring
-"""The shipped alerts about disks, evaluated by Prometheus' own tool."""
+"""The shipped alerts about disks and groups, evaluated by Prometheus' own tool."""
 
 import json
 import os
@@ -65,3 +65,20 @@ def test_alert_gives_the_time_until_producers_are_refused(tmp_path):
     }
     at_the_end = {"alertname": "MilenaDiskFullInHours", "eval_time": "40m", "exp_alerts": [alert]}
     check(tmp_path, falling(204.11, 1.2, 40), alert_rule_test=[at_the_end])
+
+
+@pytest.mark.parametrize(
+    ("name", "values", "alert"),
+    [
+        ("missed_records_total", "0x25 9x5", "MilenaGroupMissedRecords"),
+        ("missed_records_total", "_x25 9x5", "MilenaGroupMissedRecords"),
+        ("missed_records_total", "9x30", None),
+        ("missed_records_total", "_x25 0x5", None),
+        ("seconds_until_loss", "_x25 600x5", "MilenaRetentionOvertakesGroup"),
+    ],
+)
+def test_alerts_tell_of_records_that_a_group_misses(tmp_path, name, values, alert):
+    series = [{"series": f'milena_consumergroup_{name}{{{LABELS},group="g"}}', "values": values}]
+    firing = [{"labels": f'{{alertname="{alert}"}}', "value": 1}] if alert else []
+    query = {"expr": 'count by (alertname) (ALERTS{alertstate="firing"})', "eval_time": "30m", "exp_samples": firing}
+    check(tmp_path, [], input_series=series, promql_expr_test=[query])

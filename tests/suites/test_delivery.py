@@ -5,13 +5,17 @@ import os
 import pathlib
 import re
 import subprocess
+import time
 
 import pytest
 
+from harness import mirrors
 from harness.broker import CACHE, REPO, VENV
 from harness.cluster import MILENA
 from harness.jvm import CURRENT, libraries
+from harness.plain_consumers import consuming
 from harness.programs import java
+from harness.waiting import until
 
 BLOCK = re.compile(r"^```(sh|python|java) (\S+)\n(.*?)^```$", re.M | re.S)
 TEXT = "".join((REPO / it).read_text() for it in ("docs/delivery.md", "docs/internals/transactions-in-python.md"))
@@ -44,7 +48,9 @@ def test_example(broker, folder, name):
     path = f"{pathlib.Path(MILENA).parent}:{os.environ['PATH']}"
     environment = {**os.environ, "PATH": path, "MILENA_BOOTSTRAP_SERVERS": broker.address}
     words = [str(word) for word in commands[language]]
-    done = subprocess.run(words, cwd=folder, env=environment, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=120)
+    done = subprocess.run(
+        words, cwd=folder, env=environment, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=120
+    )
     assert done.returncode == 0, f"{name}: {done.stdout[-500:]}{done.stderr[-1500:]}"
     if name in LAST_WORDS:
         assert done.stdout.split()[-1] == LAST_WORDS[name], f"{name}: {done.stdout[-500:]}"
@@ -53,3 +59,29 @@ def test_example(broker, folder, name):
 def test_the_database_example_goes_on_where_it_was(broker, folder):
     """Run again it adds nothing: offset and result were kept together."""
     test_example(broker, folder, "exactly_once_database.py")
+
+
+@pytest.mark.parametrize(
+    ("client", "settings", "is_lost"),
+    [
+        ("confluent-kafka", [], True),
+        ("confluent-kafka", ["enable.auto.offset.store=false"], False),
+        pytest.param("aiokafka", [], True, marks=pytest.mark.full),
+        pytest.param("aiokafka", ["enable.auto.commit=0"], False, marks=pytest.mark.full),
+        pytest.param("kafka-python", [], False, marks=pytest.mark.full),
+        pytest.param("java", [], False, marks=pytest.mark.full),
+        pytest.param("java-848", [], False, marks=pytest.mark.full),
+    ],
+)
+def test_automatic_commits_of_a_consumer_that_is_killed_in_its_work(broker, topic, client, settings, is_lost):
+    mirrors.create(broker, topic)
+    mirrors.write(broker, topic, "first", "second")
+    mirrors.commit(broker, topic, topic, 0)
+    with consuming(client, broker.address, topic, "auto.commit.interval.ms=100", *settings, mode="stuck") as consumer:
+        consumer.wait_read(["first"])
+        if is_lost:
+            until(lambda: mirrors.committed(broker, topic, topic)[0] > 0)
+        else:
+            # Twenty intervals of its commits.
+            time.sleep(2)
+    assert (mirrors.committed(broker, topic, topic)[0] > 0) == is_lost

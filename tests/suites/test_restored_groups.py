@@ -9,11 +9,12 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from confluent_kafka import Consumer, KafkaError, KafkaException, TopicPartition
+from confluent_kafka import Consumer, TopicPartition
 from harness import mirrors
 from harness.broker import KIND, Broker
 from harness.drivers import BY_NAME, DRIVERS
 from harness.mirrors import begin, create, transactional, write
+from harness.monitoring import milena
 from harness.waiting import LIMIT, until
 from test_undo import ask, delete, deleted, make, run
 
@@ -95,8 +96,8 @@ def test_a_late_commit_is_refused_also_after_a_purge_and_a_restart(tmp_path: Pat
         node.start()
         assert deleted(node) == []
         mirrors.wait_committed(node, "t", "t", 10)
-        assert [commit(node, "t", it) for it in (50, 151)] == [(UNKNOWN_MEMBER_ID, 10)] * 2
-        assert commit(node, "t", 50, member_id="removed") == (UNKNOWN_MEMBER_ID, 10)
+        assert commit(node, "t", 50) == commit(node, "t", 50, member_id="removed") == (UNKNOWN_MEMBER_ID, 10)
+        assert commit(node, "t", 151) == (0, 151)
         assert "restart a consumer" in node.log.read_text()
         run(node, "group reset-offsets t --topic t --to 120")
         assert [commit(node, "t", it) for it in (50, 130, 0)] == [(UNKNOWN_MEMBER_ID, 120), (0, 130), (0, 0)]
@@ -104,7 +105,7 @@ def test_a_late_commit_is_refused_also_after_a_purge_and_a_restart(tmp_path: Pat
 
 @pytest.mark.full
 @pytest.mark.parametrize("in_transaction", [False, True])
-def test_a_consumer_without_a_member_commits_only_after_its_restart(
+def test_a_restore_is_refused_while_a_consumer_without_a_member_is_connected(
     node: Broker, topic: str, in_transaction: bool
 ) -> None:
     def consumer() -> Any:
@@ -126,10 +127,10 @@ def test_a_consumer_without_a_member_commits_only_after_its_restart(
     producer = transactional(node, topic)
     with consumer() as reader:
         read_and_commit(reader, 50)
-        assert "restart: consumer" in run(node, f"topic restore {topic}")
-        with pytest.raises(KafkaException) as refusal:
-            read_and_commit(reader, 0)
-        assert refusal.value.args[0].code() == KafkaError.UNKNOWN_MEMBER_ID
+        for flags in ([], ["--replace"]):
+            assert '"rdkafka" at 127.0.0.1' in milena(node, "topic", "restore", topic, *flags, code=1).stderr
+        read_and_commit(reader, 0)
+    until(lambda: milena(node, "topic", "restore", topic, code=None).returncode == 0)
     producer = transactional(node, topic)
     with consumer() as reader:
         assert read_and_commit(reader, 20) == names("old", 30)[10:]

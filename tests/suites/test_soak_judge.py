@@ -47,6 +47,10 @@ class History:
             self.now += 1
             getattr(self, name)(*words)
 
+    def passed(self, got, *told):
+        """A group has got these of the offsets 0 to 3."""
+        model.judge_passed({(0, it) for it in range(4)}, {(0, int(it)) for it in got}, [" ".join(told)])
+
     def compacted(self):
         self.ledger.settings["cleanup.policy"] = "compact"
 
@@ -428,6 +432,10 @@ HISTORIES = {
     "writes go on over a slow network": [
         ("after 20, served", "bearable, watched", "watched"),
         ("bearable, unhealthy", "after 18, watched", "after 17, watched"),
+    ],
+    "no group passes records in silence": [
+        ("", "passed 02", "passed 012"),
+        ("", "passed 03 t-0 from 1 to 2", "passed 03 t-0 from 1 to 3"),
     ],
     "health raises no false alarm": [("", "unhealthy, rested", "healthy, rested")],
     "enough happens in a run": [

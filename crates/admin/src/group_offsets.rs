@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use milena_client::{Client, Error, Target};
+use milena_wire::Text;
 use milena_wire::delete_groups::{DeleteGroupsRequest, DeleteGroupsResponse};
 use milena_wire::offset_commit::{
     OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic,
@@ -10,7 +11,10 @@ use milena_wire::offset_commit::{
 use milena_wire::offset_delete::{
     OffsetDeleteRequest, OffsetDeleteRequestPartition, OffsetDeleteRequestTopic,
 };
-use milena_wire::offset_fetch::{OffsetFetchRequest, OffsetFetchRequestGroup, OffsetFetchResponse};
+use milena_wire::offset_fetch::{
+    OffsetFetchRequest, OffsetFetchRequestGroup, OffsetFetchRequestTopic, OffsetFetchRequestTopics,
+    OffsetFetchResponse,
+};
 
 use super::{TopicPartition, by_topic, check, share_offsets};
 
@@ -78,10 +82,32 @@ impl OffsetKind {
 
 /// Everything that `group` has committed.
 pub async fn committed(client: &Client, group: &str) -> Result<BTreeMap<TopicPartition, Committed>, Error> {
+    committed_in(client, group, None).await
+}
+
+/// The same in some partitions, as a consumer asks. An expired group gets its offsets back by that.
+pub async fn committed_in(
+    client: &Client,
+    group: &str,
+    partitions: Option<&[TopicPartition]>,
+) -> Result<BTreeMap<TopicPartition, Committed>, Error> {
+    let named = partitions.map(|all| {
+        let topic = |it: &[TopicPartition]| {
+            (Text::from(&it[0].topic), Vec::from_iter(it.iter().map(|it| it.partition)))
+        };
+        Vec::from_iter(all.chunk_by(|one, other| one.topic == other.topic).map(topic))
+    });
+    let old = |(name, partition_indexes)| OffsetFetchRequestTopic { name, partition_indexes };
+    let new = |(name, partition_indexes)| OffsetFetchRequestTopics {
+        name,
+        partition_indexes,
+        ..Default::default()
+    };
+    let topics = named.clone().map(|it| it.into_iter().map(new).collect());
     let request = OffsetFetchRequest {
         group_id: group.into(),
-        topics: None,
-        groups: vec![OffsetFetchRequestGroup { group_id: group.into(), topics: None, ..Default::default() }],
+        topics: named.map(|it| it.into_iter().map(old).collect()),
+        groups: vec![OffsetFetchRequestGroup { group_id: group.into(), topics, ..Default::default() }],
         require_stable: false,
     };
     let code_of = |it: &OffsetFetchResponse| it.groups.first().map_or(it.error_code, |it| it.error_code);

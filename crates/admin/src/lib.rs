@@ -27,6 +27,7 @@ pub mod quotas;
 pub mod reassignments;
 pub mod record;
 pub mod reports;
+pub mod retention;
 pub mod share_offsets;
 pub mod streams;
 pub mod tiers;

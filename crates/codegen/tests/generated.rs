@@ -18,6 +18,7 @@ const SERVICES: &[&str] = &[
     "mirror.proto",
     "registry.proto",
     "zone.proto",
+    "listings.proto",
 ];
 
 #[test]

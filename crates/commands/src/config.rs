@@ -178,6 +178,19 @@ impl DescribeArgs {
     }
 }
 
+/// Says which records the changes will delete, and makes them.
+pub(crate) async fn alter(
+    client: &milena_client::Client,
+    kind: Kind,
+    name: &str,
+    changes: &[Change],
+) -> Result<(), milena_client::Error> {
+    if let Some(warning) = milena_admin::retention::warning(client, kind, name, changes).await {
+        output::complain!("warning: {warning}");
+    }
+    configs::alter(client, kind, name, changes).await
+}
+
 /// Arguments of `milena config alter`.
 #[derive(Debug, Args)]
 pub struct AlterArgs {
@@ -201,8 +214,7 @@ impl AlterArgs {
                 .hint("add --set KEY=VALUE, --unset KEY, --append KEY=VALUE or --subtract KEY=VALUE"));
         }
         let client = self.connection.open().await?;
-        let result =
-            configs::alter(&client, self.entity.kind(), &self.entity.name(&self.name), &changes).await;
+        let result = alter(&client, self.entity.kind(), &self.entity.name(&self.name), &changes).await;
         let mut each = Each::new();
         each.result(result, &format!("configuration of {} altered", self.name))?;
         each.outcome()

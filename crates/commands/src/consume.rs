@@ -181,16 +181,18 @@ impl ConsumeArgs {
                 .hint("move the group first: `milena group reset-offsets`"));
         }
         let topics = self.topics.iter().map(|it| it.topic.clone());
-        let committed = group_offsets::committed(client, group).await?;
-        let (spared, overtaken) = self.without_valid_offset(client, &committed).await?;
+        let selected = partitions::select(client, &self.topics).await.unwrap_or_default();
+        let committed = group_offsets::committed_in(client, group, Some(&selected)).await?;
+        let spared = self.without_offset(client, &committed).await?;
         let (mut ends, mut lacks_offset) = (None, false);
         if self.exit_at_end {
             let (unread, without_offset) = self.unread(client, group, &committed).await?;
             (ends, lacks_offset) = (Some(unread), !without_offset.is_subset(&spared));
         }
         let options = GroupOptions { auto_commit: None, ..GroupOptions::new(group) };
-        let consumer = Consumer::subscribe(client, self.consumer_options(), options, topics);
-        let source = GroupSource::new(consumer, ends.clone().unwrap_or_default(), spared, overtaken);
+        let reading = ConsumerOptions { keeps_what_is_left: true, ..self.consumer_options() };
+        let consumer = Consumer::subscribe(client, reading, options, topics);
+        let source = GroupSource::new(consumer, ends.clone().unwrap_or_default(), spared);
         match ends.as_ref().is_some_and(BTreeMap::is_empty) {
             true if lacks_offset => Ok(source.commit_starts().await?),
             true => Ok(()),
@@ -210,13 +212,9 @@ impl ConsumeArgs {
         self.read(client, SharedSource { consumer, acknowledgement: Acknowledgement::Accept }, None).await
     }
 
-    /// In topics that the group has begun to read: the partitions that have records but no offset, and those whose
-    /// offset lies below the log start. A commit of their ends would make the group's application skip records.
-    async fn without_valid_offset(
-        &self,
-        client: &Client,
-        committed: &GroupOffsets,
-    ) -> Outcome<(Partitions, Partitions)> {
+    /// In topics that the group has begun to read: the partitions that have records but no offset. A commit of their ends
+    /// would make the group's application skip records.
+    async fn without_offset(&self, client: &Client, committed: &GroupOffsets) -> Outcome<Partitions> {
         let mut begun = self.topics.clone();
         begun.retain(|it| committed.keys().any(|known| known.topic == it.topic));
         if self.begin() != OffsetSpec::End || begun.is_empty() {
@@ -224,13 +222,6 @@ impl ConsumeArgs {
         }
         let mut spared = partitions::select(client, &begun).await?;
         let starts = offsets::all_at(client, &spared, at::EARLIEST).await?;
-        let mut overtaken = spared.clone();
-        overtaken.retain(|it| committed.get(it).is_some_and(|known| known.offset < starts[it]));
-        if let Some(names) = listed(overtaken.clone()) {
-            complain!(
-                "warning: records of {names} were removed before the group read them; it goes on with the oldest that remain"
-            );
-        }
         spared.retain(|it| !committed.contains_key(it));
         let ends = offsets::all_at(client, &spared, at::LATEST).await?;
         spared.retain(|it| starts[it] < ends[it]);
@@ -239,8 +230,7 @@ impl ConsumeArgs {
                 "hint: the group has no offset in {names}, so reading begins at the end there; add --from-beginning for all records"
             );
         }
-        let named = |all: Vec<TopicPartition>| all.into_iter().map(|it| (it.topic, it.partition)).collect();
-        Ok((named(spared), named(overtaken)))
+        Ok(spared.into_iter().map(|it| (it.topic, it.partition)).collect())
     }
 
     /// Ends of the partitions in which the group has something left to read, and the partitions without a valid offset.
@@ -266,7 +256,7 @@ impl ConsumeArgs {
         let (mut unread, mut without_offset) = (Ends::new(), Partitions::new());
         for partition in selected {
             let (start, end) = (starts[&partition], ends[&partition]);
-            let offset = committed.get(&partition).map(|it| it.offset.max(start)).filter(|it| *it <= end);
+            let offset = committed.get(&partition).map(|it| it.offset).filter(|it| *it <= end);
             let name = (partition.topic, partition.partition);
             without_offset.extend(offset.is_none().then(|| name.clone()));
             unread.extend(

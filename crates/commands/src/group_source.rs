@@ -4,7 +4,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use milena_client::{Consumer, Error, Fetched, OffsetSpec, TopicPartition};
+use milena_admin::counted;
+use milena_client::{Consumer, Error, Fetched, TopicPartition};
+use milena_tool_common::output::complain;
 use milena_tool_common::record::reading::Source;
 use milena_wire::ErrorCode;
 
@@ -23,8 +25,6 @@ pub(crate) struct GroupSource {
     ends: Offsets,
     /// These partitions get no offset until they give a record.
     spared: BTreeSet<TopicPartition>,
-    /// The group's offset in these lies below the log start. The consumer would go to the end there.
-    overtaken: BTreeSet<TopicPartition>,
     /// The generation that `unprinted` and `committed` belong to.
     generation: Option<i32>,
     /// The first offset that is not printed yet.
@@ -34,17 +34,11 @@ pub(crate) struct GroupSource {
 
 impl GroupSource {
     /// `consumer` must not commit by itself.
-    pub(crate) fn new(
-        consumer: Consumer,
-        ends: Offsets,
-        spared: BTreeSet<TopicPartition>,
-        overtaken: BTreeSet<TopicPartition>,
-    ) -> Self {
+    pub(crate) fn new(consumer: Consumer, ends: Offsets, spared: BTreeSet<TopicPartition>) -> Self {
         Self {
             consumer,
             ends,
             spared,
-            overtaken,
             generation: None,
             unprinted: Offsets::new(),
             committed: Offsets::new(),
@@ -57,19 +51,6 @@ impl GroupSource {
             self.poll(POLL, None).await?;
         }
         self.close().await
-    }
-
-    /// Moves the overtaken partitions to their log start. Only the first assignment counts: another member may have
-    /// moved the offset of a partition that comes later.
-    async fn rewind(&mut self) -> Result<(), Error> {
-        if !self.overtaken.is_empty() {
-            self.consumer.join().await?;
-            for partition in self.consumer.assignment().iter().filter(|it| self.overtaken.contains(*it)) {
-                self.consumer.seek(partition, OffsetSpec::Earliest)?;
-            }
-            self.overtaken.clear();
-        }
-        Ok(())
     }
 
     /// Notes the start of each partition that is new to this generation. `fetched` has moved the positions already.
@@ -106,8 +87,13 @@ impl Source for GroupSource {
         {
             return Err(error);
         }
-        self.rewind().await?;
         let fetched = self.consumer.poll(timeout).await?;
+        for ((topic, index), offsets) in self.consumer.take_missed() {
+            let count = counted((offsets.end - offsets.start) as usize, "record");
+            complain!(
+                "warning: {count} of {topic}-{index} were removed before the group read them; it goes on with the oldest that remain"
+            );
+        }
         self.note_starts(&fetched);
         Ok(fetched)
     }

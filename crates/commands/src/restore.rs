@@ -156,6 +156,9 @@ impl RestoreTopicArgs {
         if self.replace {
             undo::check_replacement(client, kept, topic, new_name).await?;
             if let Some(present) = &present {
+                if new_name == name {
+                    merge::check_consumers(client, topic, present).await?;
+                }
                 left_out = offsets_in(present).await;
                 merge::abandon(client, topic, present).await;
             }

@@ -362,7 +362,7 @@ impl AlterArgs {
             each.result(result, &format!("topic {name} has {total} partitions"))?;
         }
         if !changes.is_empty() {
-            let result = configs::alter(&client, Kind::Topic, name, &changes).await;
+            let result = super::config::alter(&client, Kind::Topic, name, &changes).await;
             each.result(result, &format!("configuration of topic {name} altered"))?;
         }
         each.outcome()

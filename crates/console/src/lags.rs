@@ -186,7 +186,9 @@ async fn committed(visit: &Visit<'_>, group: &str) -> PageResult<Vec<GroupPositi
 
 async fn count(visit: &Visit<'_>, positions: &mut [GroupPosition]) {
     bound(visit, positions).await;
-    positions.iter_mut().for_each(|it| it.behind.records = it.end.map_or(0, |end| end - it.oldest));
+    positions
+        .iter_mut()
+        .for_each(|it| it.behind.records = it.end.map_or(0, |end| (end - it.committed).max(0)));
 }
 
 /// Finds the end of each partition, and the oldest record that its log still holds.

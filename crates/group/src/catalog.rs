@@ -29,6 +29,12 @@ pub trait Catalog: Send + Sync {
     fn is_hidden(&self, _id: TopicId) -> bool {
         false
     }
+    /// Whether a topic has come with records from a mirror's source or from a backup.
+    fn is_copy(&self, _id: TopicId) -> bool {
+        false
+    }
+    /// Whether the cluster's level allows starts and expired offsets.
+    fn keeps_positions(&self) -> bool;
     /// Whether a client may describe a topic. `client_host` is an address with a leading slash.
     fn may_describe(&self, principal: &str, client_host: &str, topic: &str) -> bool;
     /// Differs between two catalogs of one broker if `may_describe` may differ.
@@ -61,6 +67,8 @@ pub struct FixedCatalog {
     pub timings: GroupTimings,
     /// Further settings of every streams group.
     pub streams: StreamsSettings,
+    /// See [`Catalog::keeps_positions`].
+    pub keeps_positions: bool,
 }
 
 impl Catalog for FixedCatalog {
@@ -82,6 +90,10 @@ impl Catalog for FixedCatalog {
 
     fn topic_name(&self, id: TopicId) -> Option<&str> {
         self.topics().find(|it| it.id == id).map(|it| it.name)
+    }
+
+    fn keeps_positions(&self) -> bool {
+        self.keeps_positions
     }
 
     fn may_describe(&self, _principal: &str, _client_host: &str, _topic: &str) -> bool {

@@ -21,7 +21,7 @@ pub enum Effect {
     Report(String, GroupChange),
 }
 
-/// What has happened to a group in which the coordinator assigns.
+/// What has happened to a group.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum GroupChange {
     /// It has a new target assignment.
@@ -49,6 +49,8 @@ pub enum GroupChange {
     TopicsNotCreated(String),
     /// This member of a streams group has asked all instances to shut down.
     ShutdownRequested(String),
+    /// Its expired offsets, given as text, have made room for those of other groups.
+    Forgotten(String),
 }
 
 impl Effect {

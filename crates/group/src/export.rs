@@ -1,19 +1,12 @@
 //! What an export to Apache Kafka reads beyond the committed offsets.
 
 use crate::groups::Groups;
-use crate::groups::kinds::Membership;
 use crate::{Committed, GroupType, TopicId};
 
 impl Groups {
     /// Id, type, protocol type, and generation or group epoch of every group.
     pub fn generations(&self) -> impl Iterator<Item = (&str, GroupType, &str, i32)> {
-        self.memberships().map(|(group, it)| {
-            let generation = match it {
-                Membership::Classic(record) => record.generation,
-                _ => it.epoch_group().map_or(0, |group| group.header.group_epoch),
-            };
-            (group, it.group_type(), it.protocol_type(), generation)
-        })
+        self.memberships().map(|(group, it)| (group, it.group_type(), it.protocol_type(), it.generation()))
     }
 
     /// The offsets of open transactions, oldest first: group, topic id, partition, producer id and epoch, offset.

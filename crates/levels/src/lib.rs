@@ -50,7 +50,11 @@ pub static LEVELS: &[Row] = &[
     Row { level: Level(12), release: "0.12.0", unlocks: &[] },
     Row { level: Level(13), release: "0.12.0", unlocks: &[] },
     Row { level: Level(14), release: "0.12.0", unlocks: &[] },
-    Row { level: Level::DURABLE, release: "0.13.0", unlocks: &["elections that rely on flushed replicas"] },
+    Row {
+        level: Level::DURABLE,
+        release: "0.13.0",
+        unlocks: &["elections that rely on flushed replicas", "positions that groups keep without a commit"],
+    },
 ];
 
 impl Level {
@@ -58,7 +62,7 @@ impl Level {
     pub const FIRST: Level = Level(1);
     /// The lowest level at which a node serves: the newest one of the previous release.
     pub const FLOOR: Level = Level(14);
-    /// Every node flushes its replicas unless their topic caches.
+    /// Every node flushes its replicas unless their topic caches. Groups have starts, and keep expired offsets.
     pub const DURABLE: Level = Level(15);
     /// The newest level that this release knows.
     pub const NEWEST: Level = Level::DURABLE;

@@ -4,6 +4,7 @@
 //! sums over all brokers are complete.
 
 mod measurement;
+mod missed;
 mod selection;
 mod trend;
 
@@ -17,13 +18,14 @@ use milena_coordinators::groups::Coordination;
 use milena_group::{GroupState, GroupType, Groups};
 use milena_metadata::BrokerId;
 use milena_replica_manager::partitions::Partitions;
-use milena_reports::{GroupLag, OffsetAge, TopicLag};
+use milena_reports::{GroupLag, OffsetAge, StorageReport, TopicLag};
 use milena_server_common::clock;
 use milena_server_common::task;
 use tokio::sync::Mutex;
 use tokio_util::sync::CancellationToken;
 
 use measurement::{Measurement, Timestamps};
+use missed::Missed;
 pub(crate) use selection::MOST_GROUPS;
 use selection::Usage;
 use trend::Trend;
@@ -37,6 +39,10 @@ const LONGEST_INTERVAL: Duration = Duration::from_secs(60);
 const MOST_PARTITIONS: usize = 4_000;
 /// As [`MOST_PARTITIONS`], for topics of groups.
 const MOST_TOPICS: usize = 1_000;
+/// A group is at risk from this share of a retention on, while the share grows.
+const RISKY_SHARE: f64 = 0.5;
+/// The unit in which trends hold such a share.
+const MILLION: f64 = 1e6;
 
 /// The lag of a group in one partition.
 #[derive(Debug, Clone, PartialEq)]
@@ -48,12 +54,14 @@ pub(crate) struct PartitionLag {
     pub(crate) committed: i64,
     /// The high watermark.
     pub(crate) end: i64,
-    /// Offsets that the group has not consumed.
+    /// Offsets that the group has not consumed, also those that are deleted.
     pub(crate) records: i64,
     /// Whether there is more among them than transaction markers.
     has_records: bool,
     /// Age of the first record; 0 without one.
     pub(crate) seconds: f64,
+    /// How near that record is to its removal, from 0 to 1 and beyond.
+    retention_used: f64,
 }
 
 /// The lag of a group in several partitions that this broker leads.
@@ -66,6 +74,10 @@ pub(crate) struct LagSum {
     waiting: i64,
     /// Records per second by which that has shrunk in the last minutes.
     speed: f64,
+    /// The highest of the partitions.
+    retention_used: f64,
+    /// Time until retention overtakes the group at its present pace; `None` unless it is at risk.
+    pub(crate) loss_seconds: Option<f64>,
 }
 
 impl LagSum {
@@ -84,7 +96,8 @@ impl LagSum {
             max_records: lag.records,
             max_seconds: lag.seconds,
             waiting: if lag.has_records { lag.records } else { 0 },
-            speed: 0.0,
+            retention_used: lag.retention_used,
+            ..Self::default()
         };
         lags.iter().map(of_one).fold(Self::default(), Self::plus)
     }
@@ -96,6 +109,8 @@ impl LagSum {
             max_seconds: self.max_seconds.max(other.max_seconds),
             waiting: self.waiting + other.waiting,
             speed: self.speed + other.speed,
+            retention_used: self.retention_used.max(other.retention_used),
+            loss_seconds: None,
         }
     }
 }
@@ -116,6 +131,8 @@ pub(crate) struct LagReport {
     pub(crate) omitted_topics: usize,
     /// Groups that wait for members to join; only the coordinator knows them.
     pub(crate) preparing: BTreeSet<String>,
+    /// By group: the records that it has missed here, and whether it is or lately was behind a log start.
+    pub(crate) missed: BTreeMap<Arc<str>, (i64, bool)>,
 }
 
 /// Keeps the newest report. Metrics do not compute one themselves, as that reads from the disk, which may hang.
@@ -124,7 +141,8 @@ pub struct GroupLags {
     coordination: Coordination,
     partitions: Arc<Partitions>,
     newest: ArcSwap<LagReport>,
-    trends: Mutex<BTreeMap<Arc<str>, Trend>>,
+    /// By group: of its lag, and of its share of a retention.
+    trends: Mutex<BTreeMap<Arc<str>, [Trend; 2]>>,
     /// Locked while lags are measured, so that this never takes more than one thread.
     timestamps: Arc<Mutex<Timestamps>>,
 }
@@ -171,7 +189,7 @@ impl GroupLags {
         let Some(group) = lags.first().map(|it| &it.group) else { return Vec::new() };
         // The history is that of all the group's topics.
         let history = match lags.len() == measured {
-            true => self.trends.lock().await.get(group).map(|it| it.history(Instant::now())),
+            true => self.trends.lock().await.get(group).map(|it| it[0].history(Instant::now())),
             false => None,
         };
         let partitions = lags.iter().map(|it| OffsetAge {
@@ -207,21 +225,51 @@ impl GroupLags {
         found.take(MOST_TOPICS).collect()
     }
 
+    /// Adds the groups that have missed records or are about to, by the newest report.
+    pub(crate) fn add_losses(&self, storage: &mut StorageReport) {
+        let report = self.newest();
+        let missed = report.missed.iter().filter(|(_, (_, is_recent))| *is_recent);
+        storage.missed_records =
+            missed.take(MOST_TOPICS).map(|(group, it)| (group.to_string(), it.0)).collect();
+        let at_risk =
+            report.groups.iter().filter_map(|(group, it)| Some((group.to_string(), it.loss_seconds? as u64)));
+        storage.seconds_until_loss = at_risk.take(MOST_TOPICS).collect();
+    }
+
     /// Renews the report until `shutdown`.
     pub async fn run(self: Arc<Self>, shutdown: CancellationToken) {
         let renewing = async {
-            let mut interval = INTERVAL;
+            let (mut interval, mut missed, mut before) =
+                (INTERVAL, Missed::default(), self.coordination.snapshot());
             loop {
                 tokio::time::sleep(interval).await;
                 if !self.coordination.has_groups() && self.newest.load().groups.is_empty() {
+                    before = self.coordination.snapshot();
                     continue;
                 }
                 let (preparing, began) = (self.preparing().await, Instant::now());
-                let Some(mut report) = self.measure(report).await else { return };
+                let measure = self.measure(move |groups, measurement, known| {
+                    let report = report(groups, measurement, known);
+                    measurement.count_missed((&before, groups), &mut missed);
+                    (
+                        LagReport { missed: missed.totals(clock::monotonic_ms()), ..report },
+                        missed,
+                        groups.clone(),
+                    )
+                });
+                let Some(measured) = measure.await else { return };
+                let mut report;
+                (report, missed, before) = measured;
                 let mut trends = self.trends.lock().await;
                 trends.retain(|group, _| report.groups.contains_key(group));
                 for (group, sum) in &mut report.groups {
-                    sum.speed = trends.entry(Arc::clone(group)).or_default().add(began, sum.waiting);
+                    let [lag, share] = trends.entry(Arc::clone(group)).or_default();
+                    sum.speed = lag.add(began, sum.waiting);
+                    let used = (sum.retention_used * MILLION) as i64;
+                    share.add(began, used);
+                    let growth = share.growth(began, used) / MILLION;
+                    let is_at_risk = sum.retention_used >= RISKY_SHARE && growth > 0.0;
+                    sum.loss_seconds = is_at_risk.then(|| (1.0 - sum.retention_used).max(0.0) / growth);
                 }
                 self.newest.store(Arc::new(LagReport { preparing, ..report }));
                 interval = (began.elapsed() * REST).clamp(INTERVAL, LONGEST_INTERVAL);
@@ -344,6 +392,7 @@ mod tests {
                 end: records,
                 records,
                 has_records: true,
+                retention_used: 0.0,
                 seconds,
             }
         };

@@ -7,6 +7,7 @@ use milena_cluster::peer_security;
 use milena_config::{budgets, own};
 use milena_listeners::peer::credentials::NodeProof;
 use milena_listeners::peer::node_port::listeners_ask_for_protection;
+use milena_metadata::decide::omitted;
 use milena_peer::security::Mode;
 use milena_replica_manager::spare_space::SpareSpace;
 use milena_reports::verification::{STATES_DIFFER, ScrubReport};
@@ -52,6 +53,13 @@ pub(crate) fn report(services: &Services, offsets_after_end: Vec<(String, String
         image.acls().iter().find(|it| it.denies_group()).map(|it| it.principal.to_string());
     answer.storage.progress = crate::progress::report(services);
     answer.storage.offsets_after_end = offsets_after_end;
+    answer.storage.omitted_settings = Vec::from_iter(omitted::all(&image).into_iter().filter_map(|it| {
+        Some((
+            image.topic_by_id(it.topic)?.name.to_string(),
+            format!("{}={}", it.name, it.value),
+            it.until_ms,
+        ))
+    }));
     answer.storage.dropped_log_lines = log_lines::dropped_lately();
     answer
 }

@@ -119,6 +119,10 @@ fn pair<'a>(
     for operation in [Operation::Read, Operation::Create, Operation::Delete] {
         check_topic(context, operation, &namesake.name)?;
     }
+    // A restore that replaces the namesake asks for its clients too.
+    if matches!(query.request, MergeRequest::Clients) {
+        return Ok((deleted, namesake));
+    }
     if !context.may(Operation::Write, ResourceType::Topic, &namesake.name) {
         let message = format!("this needs the operation Write on the topic {}", namesake.name);
         return Err(Explained::new(ErrorCode::TopicAuthorizationFailed, message));

@@ -276,7 +276,9 @@ async fn report(
                 code: ErrorCode::BrokerNotAvailable,
                 message: "the broker is stopping".into(),
             };
-            serde_json::to_vec(&host::report(services, after_end.ok_or_else(stopping)?))
+            let mut report = host::report(services, after_end.ok_or_else(stopping)?);
+            monitor.group_lags.add_losses(&mut report.storage);
+            serde_json::to_vec(&report)
         }
         ReportQuery::Zones => serde_json::to_vec(&zones::report(&services.cluster.members).await),
         ReportQuery::Probes => serde_json::to_vec(&probes::report(services).await),

@@ -17,6 +17,7 @@ mod executor;
 pub mod history;
 mod identity;
 mod line;
+pub mod listings;
 pub mod liveness;
 pub mod mirror;
 mod network;
@@ -67,6 +68,11 @@ mod generated {
 
     pub(crate) mod control {
         include!("generated/milena.control.rs");
+    }
+
+    /// `proto/listings.proto`.
+    pub mod listings {
+        include!("generated/milena.listings.rs");
     }
 
     /// `proto/zone.proto`.

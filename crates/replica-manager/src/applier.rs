@@ -16,6 +16,7 @@ use milena_config::tables::RETIRED_TOPIC_SETTINGS;
 use milena_group::TopicId;
 use milena_log::recovery::{Others, Policy, Step};
 use milena_log::{Error, LastShutdown, Reason};
+use milena_metadata::decide::omitted;
 use milena_metadata::{BrokerId, Delta, Image, Partition, PartitionChanged, Resource, Topic};
 use milena_partition::Lives;
 use milena_replica::{lives, origin};
@@ -330,7 +331,7 @@ impl Applier {
     ) -> Option<Arc<Replica>> {
         // The partitions of a topic share their settings. If this image changes them, all get the new ones afterwards.
         let config = self.partitions.config_of(change.topic);
-        let config = config.unwrap_or_else(|| Arc::new(self.topic_config(image, &change.name)));
+        let config = config.unwrap_or_else(|| Arc::new(self.topic_config(image, change.topic, &change.name)));
         let settings = self.settings.broker();
         let mut owner = owner_of(settings.log_damage(), self.broker, &change.after, image);
         if was_lost(self.broker, change) && change.after.leader == Some(self.broker) {
@@ -399,7 +400,7 @@ impl Applier {
     /// Applies changed settings to the topics that they concern.
     fn configure(&self, image: &Image, resource: &Resource) {
         match resource {
-            Resource::Topic(name) => {
+            Resource::Topic(name) if name != omitted::NOTES => {
                 let overrides = image.overrides(resource);
                 for setting in
                     RETIRED_TOPIC_SETTINGS.iter().filter(|setting| overrides.contains_key(**setting))
@@ -411,20 +412,24 @@ impl Applier {
                 }
             }
             // Broker settings contain the defaults of topics.
-            Resource::Broker(_) => image.stored_topics().for_each(|topic| self.configure_topic(image, topic)),
+            Resource::Broker(_) | Resource::Topic(_) => {
+                image.stored_topics().for_each(|topic| self.configure_topic(image, topic))
+            }
             Resource::ClientMetrics(_) | Resource::Group(_) => {}
         }
     }
 
     fn configure_topic(&self, image: &Image, topic: &Topic) {
-        let config = Arc::new(self.topic_config(image, &topic.name));
+        let config = Arc::new(self.topic_config(image, topic.id, &topic.name));
         self.partitions.of_topic(topic.id).iter().for_each(|replica| replica.configure(Arc::clone(&config)));
     }
 
-    fn topic_config(&self, image: &Image, topic: &str) -> TopicConfig {
-        let mut overrides = image.overrides(&Resource::Topic(topic.to_owned()));
+    fn topic_config(&self, image: &Image, id: Uuid, name: &str) -> TopicConfig {
+        let own = image.overrides(&Resource::Topic(name.to_owned()));
+        let mut overrides =
+            omitted::keep_records(image, &self.settings.broker(), id, &own).map_or(own, Arc::new);
         // Their logs stay empty, and would reserve gigabytes.
-        if milena_metadata::names::is_internal(topic) {
+        if milena_metadata::names::is_internal(name) {
             Arc::make_mut(&mut overrides).insert("preallocate".to_owned(), "false".to_owned());
         }
         let config = TopicConfig::resolve(&overrides, &self.settings.broker());

@@ -136,6 +136,7 @@ impl Housekeeping {
         }
         if now >= due.idle_files {
             self.data_dirs.close_idle_files();
+            self.partitions.listings.expire(clock::monotonic_ms());
             due.idle_files = now + IDLE_FILES;
         }
         let next = due.retention.min(due.producers).saturating_duration_since(Instant::now());

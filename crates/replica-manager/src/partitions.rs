@@ -19,6 +19,7 @@ use milena_server_common::zones::{ZoneBytes, ZoneTraffic};
 use milena_wire::{ErrorCode, Text, Uuid};
 use tokio::time::Instant;
 
+use crate::listings::Listings;
 use crate::namesakes::Alignments;
 use crate::replica::Replica;
 use crate::replication::CopyQuotas;
@@ -68,6 +69,8 @@ pub struct Partitions {
     pub findings: Findings,
     /// The topics of which clients see only some partitions.
     pub alignments: Alignments,
+    /// The offsets that clients have asked for lately.
+    pub listings: Listings,
 }
 
 /// A batch for a partition of which this broker has no replica yet.
@@ -134,6 +137,7 @@ impl Partitions {
             follower_latency: RequestLatency::default(),
             findings: Findings::default(),
             alignments: Alignments::default(),
+            listings: Listings::default(),
         }
     }
 

@@ -20,6 +20,12 @@ pub struct StorageReport {
     pub closed_logs: Vec<(String, i32)>,
     /// Some groups, each with a topic in which its committed offset lies after the end of a log that is led here.
     pub offsets_after_end: Vec<(String, String)>,
+    /// Some groups that are or lately were behind the start of a log led here, with the records that they have missed.
+    pub missed_records: Vec<(String, i64)>,
+    /// Some groups that retention is about to overtake here.
+    pub seconds_until_loss: Vec<(String, u64)>,
+    /// Topic, former setting as `name=value`, and the time until which that still keeps its records.
+    pub omitted_settings: Vec<(String, String, i64)>,
     /// The lines that the broker's own log has lost since the start; zero if it has lost none in the last hour.
     pub dropped_log_lines: u64,
     pub progress: crate::progress::ProgressReport,

@@ -3,7 +3,7 @@
 Nothing here talks to a broker or reads a clock. tests/suites/test_soak_judge.py has a history for each `raise`.
 """
 
-from .groups import Bookmark, Counts, Reading, Results, Tasks
+from .groups import Bookmark, Counts, Reading, Results, Tasks, judge_passed
 from .ledger import (
     Broken,
     Ledger,
@@ -35,6 +35,7 @@ __all__ = [
     "Tasks",
     "judge_activity",
     "judge_client_message",
+    "judge_passed",
     "judge_rest",
     "judge_rights",
 ]

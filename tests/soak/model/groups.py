@@ -2,6 +2,7 @@
 
 import collections
 import math
+import re
 from collections.abc import Iterable
 
 from .ledger import Broken, Ledger, Pending, Read, Sent, judge_offsets
@@ -248,3 +249,12 @@ class Bookmark:
     def accept_loss(self, since: float) -> None:
         self.commits = {offset: at for offset, at in self.commits.items() if at <= since}
         self.least = max(self.commits, default=-1)
+
+
+def judge_passed(written: set[tuple[int, int]], delivered: set[tuple[int, int]], told: Iterable[str]) -> None:
+    """Each record before the last one that a group got is delivered, or `told` has it: `TOPIC-0 from 3 to 5, ...`."""
+    ranges = (map(int, it) for text in told for it in re.findall(r"-(\d+) from (\d+) to (\d+)", text))
+    reported = {(partition, offset) for partition, first, end in ranges for offset in range(first, end)}
+    left = written - delivered - reported
+    if passed := sorted(it for it in left if any(it[0] == other[0] and it < other for other in delivered)):
+        raise Pending("no group passes records in silence", f"partitions and offsets {passed[:5]}")

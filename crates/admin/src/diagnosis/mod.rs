@@ -6,6 +6,7 @@ mod examination;
 mod findings;
 mod hosts;
 mod leaks;
+mod losses;
 mod mirrors;
 mod notes;
 mod probes;
@@ -24,6 +25,7 @@ pub fn of(found: &Examination) -> Diagnosis {
     let mut diagnosis = Diagnosis { findings: Vec::new(), unchecked: found.unchecked.clone() };
     hosts::check(found, &mut diagnosis);
     set_aside::check(found, &mut diagnosis);
+    losses::check(found, &mut diagnosis);
     cluster::check(found, &mut diagnosis);
     diagnosis
 }

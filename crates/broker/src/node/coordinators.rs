@@ -6,7 +6,7 @@ use std::time::Duration;
 use milena_cluster::{Committed, Controller};
 use milena_config::BrokerConfig;
 use milena_coordinators::groups::{
-    self, Applied, Calls, Catalogs, Coordination, CoordinationState, OffsetsTopic,
+    self, Applied, Calls, Catalogs, Coordination, CoordinationState, OffsetsTopic, Starts,
 };
 use milena_coordinators::producer_ids::ProducerIds;
 use milena_coordinators::transactions::{
@@ -34,6 +34,7 @@ const MAX_ENTRY_BYTES: usize = milena_quorum::MAX_COMMAND - (256 << 10);
 /// Access to the coordinators, on this broker or another.
 pub(crate) struct Coordinators {
     pub(crate) groups: Coordination,
+    pub(crate) starts: Arc<Starts>,
     pub(crate) transactions: TransactionCoordinator,
     /// Sends the requests of partition leaders to the transaction coordinator.
     pub(crate) verifier: TxnVerifier,
@@ -43,6 +44,7 @@ pub(crate) struct Coordinators {
 /// The coordinators' tasks, not started yet.
 pub(crate) struct Work {
     groups: Coordination,
+    starts: Arc<Starts>,
     controller: Controller,
     committed: Committed,
     raft: Proposer<Applied>,
@@ -85,8 +87,18 @@ impl Coordinators {
         if let Some(peering) = &member.peering
             && let Some(identity) = peering.identity()
         {
-            peering.routes.add_transactions(identity, Arc::clone(&service));
+            peering.routes.add_transactions(identity.clone(), Arc::clone(&service));
+            let (partitions, runtime) = (Arc::clone(partitions), Handle::current());
+            peering.routes.add_listings(
+                identity,
+                Arc::new(move |request| {
+                    let found = runtime.spawn(groups::find_listings(Arc::clone(&partitions), request));
+                    Box::pin(async { found.await.unwrap_or_default() })
+                }),
+            );
         }
+        let starts =
+            Arc::new(Starts::new(groups.clone(), raft.clone(), Arc::clone(partitions), quorum.peers.clone()));
         let retries = Retries::of(config);
         let verifier = TxnVerifier::new(raft.handle(), quorum.peers.clone(), Arc::clone(&service), retries);
         let terms = TermTasks {
@@ -112,6 +124,7 @@ impl Coordinators {
         };
         let work = Work {
             groups: groups.clone(),
+            starts: Arc::clone(&starts),
             controller: controller.clone(),
             committed: quorum.committed.clone(),
             raft: raft.clone(),
@@ -123,7 +136,7 @@ impl Coordinators {
             terms,
             offsets_topic,
         };
-        (Self { groups, transactions, verifier, producer_ids }, work)
+        (Self { groups, starts, transactions, verifier, producer_ids }, work)
     }
 }
 
@@ -136,8 +149,15 @@ impl Work {
             (self.groups.clone(), self.controller.clone(), self.committed.clone());
         tasks.spawn(task::critical(
             "offsets beyond the ends of logs",
-            groups::lower_offsets(groups, raft.clone(), controller, committed, stop()),
+            groups::lower_offsets(
+                groups,
+                raft.clone(),
+                controller,
+                (committed, self.catalogs.clone()),
+                stop(),
+            ),
         ));
+        tasks.spawn(task::critical("starts of groups", self.starts.run(stop())));
         tasks.spawn(task::critical(
             "offsets of deleted topics",
             groups::remove_orphans(self.groups, self.controller, self.committed, stop()),

@@ -9,10 +9,11 @@ use milena_config::BrokerConfig;
 use milena_controller::levels;
 use milena_log::MetaProperties;
 use milena_metadata::decide::brokers::{self, Kept, Registration};
-use milena_metadata::decide::{directories, longest_log, lost_ends, placement, protection};
+use milena_metadata::decide::{directories, downtime, longest_log, lost_ends, placement, protection};
 use milena_metadata::{BrokerEpoch, BrokerId, Endpoint, Image, Refusal, Topic};
 use milena_quorum::GroupHandle;
 use milena_replica_manager::data_dirs::DataDirs;
+use milena_server_common::clock;
 use milena_wire::Uuid;
 use tokio::time::Instant;
 use tracing::warn;
@@ -107,17 +108,20 @@ impl<'a> BrokerRegistration<'a> {
         !is_kept || self.data_dirs.has_copy() || self.config.log_damage() == "cut"
     }
 
-    /// Brokers whose processes ended together with this one's predecessor, before a controller could fence them.
+    /// The other unfenced brokers whose processes have ended.
     async fn gone(&self, image: &Image) -> Vec<(BrokerId, Uuid)> {
-        let was_fenced = image.broker(self.id()).is_none_or(|before| before.fenced);
+        let Some(liveness) = &self.liveness else { return Vec::new() };
+        liveness.gone(image, LIVENESS_TIMEOUT).await
+    }
+
+    /// Whether the brokers that are gone may have ended together with this one's predecessor, before a controller could
+    /// fence them.
+    fn fences_gone(&self, image: &Image) -> bool {
         // The brokers of a copy's original must lead nothing here: followers would fetch from them.
         let is_copy = self
             .join_service
             .is_some_and(|own| image.live_brokers().any(|it| own.is_former(&it.peer_address)));
-        match &self.liveness {
-            Some(liveness) if !was_fenced || is_copy => liveness.gone(image, LIVENESS_TIMEOUT).await,
-            _ => Vec::new(),
-        }
+        is_copy || image.broker(self.id()).is_some_and(|before| !before.fenced)
     }
 
     fn request(&self, image: &Image, gone: &[(BrokerId, Uuid)]) -> Registration {
@@ -210,6 +214,7 @@ impl<'a> BrokerRegistration<'a> {
             return Err(ChangeError::Refused(Refusal::DuplicateRegistration));
         }
         let gone = self.gone(&checked).await;
+        let fenced = if self.fences_gone(&checked) { &gone[..] } else { &[] };
         let register = |image: &Image| {
             let [then, now] = [&*checked, image].map(|it| it.broker(self.id()).map(|it| &it.peer_address));
             if then != now {
@@ -219,7 +224,7 @@ impl<'a> BrokerRegistration<'a> {
             let config = self
                 .config
                 .with_dynamic(&image.overrides(&milena_metadata::Resource::ALL_BROKERS), &Default::default());
-            let mut registration = brokers::register(image, &config, &self.request(image, &gone))?;
+            let mut registration = brokers::register(image, &config, &self.request(image, fenced))?;
             longest_log::compare_after_crash(image, self.id(), &mut registration);
             let doubts_all = self.doubts_logs(image);
             let doubts = |topic: &Topic, index| doubts_all || !self.data_dirs.has_found(&topic.name, index);
@@ -227,6 +232,11 @@ impl<'a> BrokerRegistration<'a> {
             lost_ends::recover_doubtful(image, self.id(), doubts, &mut registration);
             if self.data_dirs.has_copy() {
                 lost_ends::skip_epochs(image, &mut registration.records[others..]);
+            }
+            let is_alone =
+                image.live_brokers().all(|it| it.id == self.id() || gone.contains(&(it.id, it.incarnation)));
+            if is_alone && !registration.records.is_empty() {
+                downtime::skip_epochs(image, clock::unix_ms(), &mut registration);
             }
             registration.records.extend(protection::keep_retention(image, self.config, self.id()));
             let is_cordoned =
@@ -292,4 +302,14 @@ pub(crate) async fn unfence(
     (id, epoch): (BrokerId, BrokerEpoch),
 ) -> Result<u64, Explained> {
     Ok(controller.change(|image| brokers::unfence(image, config, id, epoch)).await?.index)
+}
+
+/// Renews the time from which a [downtime] would count.
+pub(crate) async fn note_running(controller: Controller) {
+    loop {
+        tokio::time::sleep(Duration::from_millis(downtime::INTERVAL_MS as u64 / 4)).await;
+        let note = |image: &Image| Ok::<_, Refusal>(downtime::note_running(image, clock::unix_ms()));
+        // After a failure the next round does it.
+        let _ = controller.change(note).await;
+    }
 }

@@ -18,6 +18,7 @@ use milena_replica_manager::dir_moves::Mover;
 use milena_replica_manager::housekeeping::Housekeeping;
 use milena_replica_manager::longest_log::LongestLog;
 use milena_replica_manager::lost_dirs::LostDirs;
+use milena_replica_manager::omitted_settings;
 use milena_replica_manager::partitions::Partitions;
 use milena_replica_manager::repair_sources::RepairSources;
 use milena_replica_manager::replica::RemoteReader;
@@ -148,6 +149,10 @@ impl Replicas {
             data_dirs: Arc::clone(&data_dirs),
         };
         tasks.spawn(task::critical_until("deleted topics", shutdown, deleted.run()));
+        let omitted = omitted_settings::run(Arc::clone(&services.cluster), Arc::clone(&partitions));
+        tasks.spawn(task::critical_until("omitted settings", shutdown, omitted));
+        let running = registration::note_running(member.controller.clone());
+        tasks.spawn(task::critical_until("time of the last run", shutdown, running));
         let strays = StrayReview {
             data_dirs: Arc::clone(&data_dirs),
             partitions: Arc::clone(&partitions),

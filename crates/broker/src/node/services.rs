@@ -74,6 +74,7 @@ pub(crate) fn start(
         partitions: Arc::clone(partitions),
         fetch_sessions: Arc::new(FetchSessions::new(&member.config)),
         coordination: coordinators.groups,
+        starts: coordinators.starts,
         transactions: coordinators.transactions,
         verifier: Arc::new(coordinators.verifier),
         producer_ids: coordinators.producer_ids,

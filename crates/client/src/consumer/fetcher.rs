@@ -21,6 +21,10 @@ pub(crate) struct Fetcher {
     client: Client,
     options: ConsumerOptions,
     positions: BTreeMap<TopicPartition, Position>,
+    /// The positions that brokers have refused, for [`ConsumerOptions::keeps_what_is_left`].
+    out_of_range: BTreeMap<TopicPartition, i64>,
+    /// The offsets that were deleted before they were read.
+    pub(crate) missed: Vec<(TopicPartition, std::ops::Range<i64>)>,
     pub notices_truncation: bool,
     /// The leader epochs before the positions. The leaders compare them with their logs.
     pub epochs: BTreeMap<TopicPartition, i32>,
@@ -50,6 +54,8 @@ impl Fetcher {
             client,
             options,
             positions: BTreeMap::new(),
+            out_of_range: BTreeMap::new(),
+            missed: Vec::new(),
             notices_truncation: false,
             epochs: BTreeMap::new(),
             fetches: JoinSet::new(),
@@ -161,7 +167,23 @@ impl Fetcher {
         Ok(self.busy.values().flatten().min().copied())
     }
 
+    /// Moves the positions that were below the log start there.
+    async fn resolve_overtaken(&mut self) -> Result<(), Error> {
+        self.out_of_range.retain(|it, _| matches!(self.positions.get(it), Some(Position::Wanted(_))));
+        let wanted = self.out_of_range.keys().map(|it| (it.clone(), OffsetSpec::Earliest)).collect();
+        for (partition, start) in resolve(&self.client, &wanted, false).await? {
+            if let Some(offset) = self.out_of_range.remove(&partition).filter(|it| *it < start) {
+                self.positions.insert(partition.clone(), Position::At(start));
+                self.missed.push((partition, offset..start));
+            }
+        }
+        Ok(())
+    }
+
     async fn resolve_wanted(&mut self) -> Result<(), Error> {
+        if !self.out_of_range.is_empty() {
+            self.resolve_overtaken().await?;
+        }
         let wanted = |(partition, position): (&TopicPartition, &Position)| match position {
             Position::Wanted(spec) => Some((partition.clone(), *spec)),
             Position::At(_) => None,
@@ -241,6 +263,8 @@ impl Fetcher {
                 let reset = reset.ok_or_else(|| Error::refused(what(), data.error_code, None))?;
                 // A committed epoch may be one that this cluster never had. Only the offset decides on a reset.
                 if self.epochs.remove(&partition).is_none() {
+                    self.out_of_range
+                        .extend(self.options.keeps_what_is_left.then(|| (partition.clone(), offset)));
                     self.positions.insert(partition, Position::Wanted(reset));
                 }
                 return Ok(Vec::new());

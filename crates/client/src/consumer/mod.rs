@@ -167,6 +167,11 @@ impl Consumer {
         self.fetcher.positions()
     }
 
+    /// The offsets that were deleted before they were read, since the last call; see [`ConsumerOptions::keeps_what_is_left`].
+    pub fn take_missed(&mut self) -> Vec<(TopicPartition, std::ops::Range<i64>)> {
+        std::mem::take(&mut self.fetcher.missed)
+    }
+
     /// Moves the position in an assigned partition.
     pub fn seek(&mut self, partition: &TopicPartition, spec: OffsetSpec) -> Result<(), Error> {
         match self.fetcher.seek(partition, spec) {

@@ -60,6 +60,8 @@ pub struct ConsumerOptions {
     pub read_committed: bool,
     /// What to do without a position.
     pub reset: OffsetReset,
+    /// Goes on at the log start if that has passed a position, whatever `reset` says.
+    pub keeps_what_is_left: bool,
     /// Verifies the checksum of each batch.
     pub check_crcs: bool,
     /// The maximum number of bytes that one batch may inflate to.
@@ -82,6 +84,7 @@ impl Default for ConsumerOptions {
             partition_max_bytes: 1 << 20,
             read_committed: false,
             reset: OffsetReset::Latest,
+            keeps_what_is_left: false,
             check_crcs: true,
             inflated_limit: 256 << 20,
         }

@@ -1,10 +1,9 @@
 //! The clients of a namesake: finds its groups, and names the clients that must restart.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
-use milena_admin::failure::Outcome;
-use milena_admin::group_offsets;
-use milena_admin::groups;
+use milena_admin::failure::{Failure, Outcome};
+use milena_admin::{group_offsets, groups, some_of};
 use milena_reports::merge::{CLIENT_ID, ClientRole, MergeRequest, NamesakeClient};
 use milena_tool_common::output::{complain, printable};
 use milena_wire::ErrorCode;
@@ -19,29 +18,42 @@ const FRANZ_GO: &str = "kgo";
 #[derive(Default)]
 pub(super) struct Clients {
     connected: BTreeSet<NamesakeClient>,
-    /// The groups that read the topic, and whether they have committed in it.
-    groups: BTreeMap<String, bool>,
+    /// The groups that read the topic.
+    groups: BTreeSet<String>,
     /// Their members, by client id and host.
     members: BTreeSet<(String, String)>,
 }
 
 impl Clients {
     /// Adds the present clients to those that were seen before.
+    ///
+    /// # Errors
+    /// If a consumer is connected that is no member of a group. Nothing can move its positions to the restored topic.
     pub async fn look(&mut self, pair: &Pair) -> Outcome {
-        let connected = pair.ask_all::<Vec<NamesakeClient>>(MergeRequest::Clients).await?;
-        self.connected.extend(
-            connected
-                .into_iter()
-                .flatten()
-                .filter(|it| !OWN_CLIENTS.iter().any(|own| it.id.starts_with(own))),
-        );
-        self.find_groups(pair).await
+        let connected =
+            pair.ask_all::<Vec<NamesakeClient>>(MergeRequest::Clients).await?.into_iter().flatten();
+        let connected =
+            BTreeSet::from_iter(connected.filter(|it| !OWN_CLIENTS.iter().any(|own| it.id.starts_with(own))));
+        self.find_groups(pair).await?;
+        let is_member = |it: &NamesakeClient| self.members.contains(&(it.id.clone(), it.host.clone()));
+        let unknown = connected.iter().filter(|it| it.role == ClientRole::Consumer && !is_member(it));
+        if let named = BTreeSet::from_iter(unknown.map(|it| format!("{:?} at {}", it.id, it.host)))
+            && !named.is_empty()
+        {
+            let why = format!(
+                "consumers that assign their own partitions would skip records of the restored topic: {}",
+                some_of(named)
+            );
+            return Err(Failure::new(why).hint("stop them and run the command again, or use --as OTHER"));
+        }
+        self.connected.extend(connected);
+        Ok(())
     }
 
     pub async fn find_groups(&mut self, Pair { client, name, .. }: &Pair) -> Outcome {
         for group in groups::list(client, &[], &[]).await?.into_iter().filter(|it| !it.is_share()) {
             let members = match groups::find(client, &group.id).await {
-                // Its consumers are then named for a restart.
+                // Its consumers then count as no members.
                 Err(error) if error.code() == Some(ErrorCode::GroupAuthorizationFailed) => continue,
                 found => found?.map(|it| it.members).unwrap_or_default(),
             };
@@ -51,7 +63,7 @@ impl Clients {
                 self.members.extend(
                     members.into_iter().map(|it| (it.client, it.host.trim_start_matches('/').to_owned())),
                 );
-                self.groups.insert(group.id, commits);
+                self.groups.insert(group.id);
             }
         }
         Ok(())
@@ -59,16 +71,10 @@ impl Clients {
 
     /// Says where the groups go on.
     pub fn tell_offsets(&self) {
-        for (group, commits) in &self.groups {
-            let how = match commits {
-                true => {
-                    "from before the deletion, or at the start where it had none, so it may read records again"
-                }
-                false => {
-                    "from before the deletion; where it had none, auto.offset.reset=latest skips its unread records"
-                }
-            };
-            complain!("note: group {group:?} goes on at its offsets {how}");
+        for group in &self.groups {
+            complain!(
+                "note: group {group:?} goes on at its offsets from before the deletion, or at the start where it had none, so it may read records again"
+            );
         }
     }
 
@@ -78,8 +84,7 @@ impl Clients {
         for NamesakeClient { id, host, software, role } in &self.connected {
             let why = match role {
                 _ if software == FRANZ_GO => "it keeps the id of the other topic",
-                ClientRole::Consumer if self.members.contains(&(id.clone(), host.clone())) => continue,
-                ClientRole::Consumer => "it keeps its positions in the other topic, and cannot commit them",
+                ClientRole::Consumer => continue,
                 ClientRole::IdempotentProducer if software != JAVA => {
                     "its sequence numbers may not fit the restored topic"
                 }

@@ -113,6 +113,14 @@ pub(crate) fn receipt(topic: &Log) -> Outcome<Journal> {
     Journal::new(topic, format!("milena-restore-{}-{}", topic.name, topic.id()))
 }
 
+/// Fails while a consumer without a group is connected to the topic that `topic` would replace.
+pub(crate) async fn check_consumers(client: &Client, topic: &KeptTopic, namesake: &Log) -> Outcome {
+    let (client, name) = (client.clone(), topic.name.clone());
+    Clients::default()
+        .look(&Pair { client, name, deleted: topic.topic_id.clone(), namesake: namesake.id() })
+        .await
+}
+
 /// Drops the progress of an unfinished restore, if there is one.
 pub(crate) async fn abandon(client: &Client, topic: &KeptTopic, namesake: &Log) {
     let pair = Pair {

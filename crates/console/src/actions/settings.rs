@@ -59,10 +59,19 @@ pub(super) async fn change<'a>(visit: &'a Visit<'_>) -> PageResult<ProposedActio
             td.setting { @if params.has("unset") { "the default" } @else { (value(&name, Some(new))) } }
         }
     };
+    let loss = milena_admin::retention::warning(
+        visit.client,
+        kind,
+        resource.unwrap_or_default(),
+        std::slice::from_ref(&change),
+    )
+    .await;
+    let may_delete = name.contains("retention") || name.ends_with("cleanup.policy");
+    let warning = loss.or(may_delete.then(|| "this setting can delete records".to_owned()));
     Ok(ProposedAction {
         effect: html! {
             (table("Change", &["Setting", "Now", "Afterwards"], "", row))
-            @if name.contains("retention") || name.ends_with("cleanup.policy") { (notice(Tone::Warning, "this setting can delete records")) }
+            @if let Some(warning) = &warning { (notice(Tone::Warning, warning)) }
         },
         command: visit.command("config alter", &[word, resource.unwrap_or("default"), &flag]),
         next: url(&format!("{word}/settings"), &[(word, params.text(word))]),

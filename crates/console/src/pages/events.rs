@@ -134,7 +134,7 @@ fn wording(event: &TimelineEvent) -> Markup {
 
 pub(super) fn list(entries: &[Incident]) -> Markup {
     let tone = |kind: &str| match kind {
-        "fencing" | "disk" | "truncation" | "denied" | "login" | "slow-request" => Tone::Warning,
+        "fencing" | "disk" | "truncation" | "missed" | "denied" | "login" | "slow-request" => Tone::Warning,
         _ => Tone::Plain,
     };
     let rows = html! {

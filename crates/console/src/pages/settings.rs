@@ -35,14 +35,9 @@ async fn add_defaults(visit: &Visit<'_>, mut entries: Vec<&mut Entry>) {
     let asks = !entries.is_empty() && visit.may(Operation::DescribeConfigs).await;
     let any: Vec<_> = visit.live.iter().take(asks.into()).map(i32::to_string).collect();
     let described = configs::describe(visit.client, Kind::Broker, &any, false).await.unwrap_or_default();
-    let number = |name: &str| {
-        described.iter().flatten().flatten().find(|it| it.name == name)?.value.as_ref()?.parse().ok()
-    };
+    let broker = described.into_iter().flatten().next().unwrap_or_default();
     for entry in entries {
-        let Some(row) = milena_config::tables::topic(&entry.name) else { continue };
-        let inherited =
-            row.synonyms().iter().find_map(|it| Some(it.unit.convert(number(it.name)?).to_string()));
-        let value = inherited.or(row.default.map(str::to_owned));
+        let value = milena_admin::retention::inherited(&entry.name, &broker, true);
         entry.synonyms.push(Synonym { name: entry.name.clone(), value, source: Source::DEFAULT });
     }
 }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use milena_config::{BrokerConfig, GroupConfig};
 use milena_group::{Catalog, CatalogTopic, GroupTimings, GroupType, SharedCatalog, StreamsSettings, TopicId};
+use milena_levels::Level;
 use milena_metadata::{Image, Resource, Topic};
 use milena_security::{Acls, Client, Operation, Principal, ResourceType};
 use milena_server_common::access::Access;
@@ -12,6 +13,7 @@ use milena_server_common::view::View;
 use milena_wire::Uuid;
 
 /// Makes a [`Catalog`] of each image. Nothing is copied, so a cluster without consumer groups pays nothing.
+#[derive(Clone)]
 pub struct Catalogs {
     pub(super) view: Arc<View>,
     settings: Arc<Settings>,
@@ -88,6 +90,15 @@ impl Catalog for ImageCatalog {
 
     fn is_hidden(&self, id: TopicId) -> bool {
         self.image.deletion(Uuid(id.0)).is_some()
+    }
+
+    fn is_copy(&self, id: TopicId) -> bool {
+        self.image.mirrors().topic(Uuid(id.0)).is_some()
+            || self.image.tiers().pointer(Uuid(id.0), 0).is_some()
+    }
+
+    fn keeps_positions(&self) -> bool {
+        self.image.level() >= Level::DURABLE
     }
 
     fn may_describe(&self, principal: &str, client_host: &str, topic: &str) -> bool {

@@ -18,7 +18,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, info, warn};
 
-use super::{Applied, Coordination};
+use super::{Applied, Catalogs, Coordination};
 
 /// Most partitions in one command, which visits all groups.
 const PARTITIONS_AT_ONCE: usize = 500;
@@ -35,6 +35,7 @@ struct Lowering {
     raft: Proposer<Applied>,
     controller: Controller,
     committed: Committed,
+    catalogs: Catalogs,
 }
 
 /// Works while this broker is the coordinator, until `shutdown`.
@@ -42,11 +43,11 @@ pub async fn run(
     coordination: Coordination,
     raft: Proposer<Applied>,
     controller: Controller,
-    committed: Committed,
+    (committed, catalogs): (Committed, Catalogs),
     shutdown: CancellationToken,
 ) {
     let mut leadership = Leadership::of(&coordination.raft);
-    let lowering = Lowering { coordination, raft, controller, committed };
+    let lowering = Lowering { coordination, raft, controller, committed, catalogs };
     let terms = async { while leadership.while_leading(|_| lowering.follow_notes()).await.is_some() {} };
     shutdown.run_until_cancelled(terms).await;
 }
@@ -81,10 +82,8 @@ impl Lowering {
         self.lower(&ends).await?;
         // A member that joins from now on gets the lower offsets. The others may commit until they are removed.
         let (lost, cause) = (ends.clone(), "a log that they read may have lost its end");
-        let removals = move |groups: &_| {
-            let topics = image.topics().map(|it| (TopicId(it.id.0), &*it.name, it.partitions.len() as i32));
-            lost.removals(groups, &Vec::from_iter(topics))
-        };
+        let catalog = self.catalogs.clone().current();
+        let removals = move |groups: &_| lost.removals(groups, &*catalog);
         if self.remove_members(removals, cause).await? {
             self.lower(&ends).await?;
         }

@@ -423,6 +423,7 @@ mod tests {
                 metadata: String::new(),
                 commit_time_ms: 1,
                 expire_time_ms: None,
+                is_start: false,
             };
             let (mut part, (key, value)) = (ImportCommand::default(), transaction.into_pair("x"));
             part.add_pair(key, value);

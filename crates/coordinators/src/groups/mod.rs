@@ -10,6 +10,7 @@ mod offsets_topic;
 mod orphans;
 mod reports;
 mod shared;
+mod starts;
 mod task;
 
 use std::collections::BTreeSet;
@@ -36,6 +37,7 @@ pub use machine::{Applied, CoordinationMachine, CoordinationState, Decided};
 pub use offsets_topic::{ChangedGroups, OffsetsTopic};
 pub use orphans::run as remove_orphans;
 use shared::SharedCoordinator;
+pub use starts::{Starts, find_listings};
 pub use task::run;
 
 /// Interface of the group coordinator for requests.

@@ -54,7 +54,7 @@ impl Step<'_> {
 
     /// Deletes a group without members, with its offsets.
     pub fn delete_group(&mut self, group: &mut LiveClassicGroup, request: RequestId) {
-        let is_known = self.groups.contains(&group.id);
+        let is_known = self.groups.contains(&group.id) || self.groups.expired.contains(&group.id);
         if !is_known && group.pending_joins.is_empty() && group.state == ClassicState::Empty {
             return self.refuse(request, Refusal::GroupIdNotFound);
         }

@@ -156,6 +156,7 @@ impl Step<'_> {
             }
             Event::CatalogChanged(catalog) => {
                 self.term.catalog = catalog;
+                self.look_for_added_partitions();
                 epochs.catalog_changed(self);
             }
             Event::Sync(request, sync) => {
@@ -228,6 +229,7 @@ impl Step<'_> {
         match timer {
             Timer::ExpiryScan => expiry.on_timer(self, live, epochs),
             Timer::TopicSweep => self.on_sweep_timer(),
+            Timer::AddedPartitions => self.on_added_partitions_timer(),
             Timer::Topics => epochs.check_topics(self),
             Timer::Epochs(id, timer) => epochs.on_timer(self, live, &id, timer),
             Timer::Group(id) => self.on_group_timer(live, &id),

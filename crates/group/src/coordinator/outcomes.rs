@@ -2,7 +2,7 @@
 
 use crate::classic::requests::ClassicGroups;
 use crate::coordinator::step::{ProposalOwner, Step};
-use crate::effect::Reply;
+use crate::effect::{Effect, GroupChange, Reply};
 use crate::epochs::requests::EpochGroups;
 use crate::event::{Failure, ProposalId};
 use crate::groups::Answer;
@@ -39,6 +39,11 @@ impl Step<'_> {
             (Some(ProposalOwner::ShareOffsets(request)), Answer::ShareOffsets(it)) => {
                 self.reply(request, Reply::ShareOffsets(it))
             }
+            (Some(ProposalOwner::AddedPartitions), _) => self.added_partitions_decided(true),
+            (Some(ProposalOwner::Housekeeping), Answer::Forgotten(groups)) => {
+                let report = |(group, offsets)| Effect::Report(group, GroupChange::Forgotten(offsets));
+                self.effects.extend(groups.into_iter().map(report));
+            }
             (None | Some(ProposalOwner::Housekeeping), _) => {}
             (Some(owner), answer) => unreachable!("answer {answer:?} to {owner:?}"),
         }
@@ -70,6 +75,7 @@ impl Step<'_> {
             ) => self.refuse(request, refusal),
             Some(ProposalOwner::EpochGroup(id)) => epochs.decided(self, live, &id, Err(refusal)),
             Some(ProposalOwner::ClassicGroup(id)) => self.on_classic_failed(live, &id, refusal),
+            Some(ProposalOwner::AddedPartitions) => self.added_partitions_decided(false),
             Some(ProposalOwner::Housekeeping) | None => {}
         }
     }

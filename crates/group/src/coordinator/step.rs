@@ -10,6 +10,7 @@ use crate::coordinator::timers::Timers;
 use crate::effect::{Effect, Reply};
 use crate::event::{Now, ProposalId, RequestId};
 use crate::groups::Groups;
+use crate::offsets::added_partitions::AddedPartitions;
 use crate::offsets::commit_queue::Batch;
 use crate::offsets::topic_sweep::TopicSweep;
 use crate::refusal::Refusal;
@@ -31,6 +32,7 @@ pub(crate) struct TermState {
     /// The requests that are not answered yet. A request that is not listed gets no response.
     pub waiting: BTreeMap<RequestId, PendingRequest>,
     pub sweep: TopicSweep,
+    pub added: AddedPartitions,
     next_proposal: u64,
 }
 
@@ -45,6 +47,7 @@ pub(crate) enum ProposalOwner {
     Commits(Batch),
     /// The results that are known already; `None` where the log decides.
     DeleteOffsets(RequestId, Vec<Option<Result<(), Refusal>>>),
+    AddedPartitions,
     Housekeeping,
 }
 
@@ -105,6 +108,7 @@ impl TermState {
             proposals: BTreeMap::new(),
             waiting: BTreeMap::new(),
             sweep: TopicSweep::default(),
+            added: AddedPartitions::default(),
             next_proposal: 0,
         }
     }

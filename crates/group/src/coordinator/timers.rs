@@ -22,6 +22,8 @@ pub(crate) enum Timer {
     ExpiryScan,
     /// The next slice of the groups that lose the offsets of deleted topics.
     TopicSweep,
+    /// The next slice of the groups that get offsets in added partitions.
+    AddedPartitions,
     /// The next check of the subscribed topics.
     Topics,
     /// A deadline within this consumer group or share group.

@@ -378,6 +378,9 @@ pub struct Offset {
     /// mirror has copied.
     #[prost(int64, optional, tag = "6")]
     pub expire_time_ms: ::core::option::Option<i64>,
+    /// The coordinator has stored it, and no client has committed it. Level 15.
+    #[prost(bool, tag = "7")]
+    pub is_start: bool,
 }
 /// Stored under `t/<group id>/<topic id><partition><producer id>`, until the producer's transaction is decided.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -549,6 +552,9 @@ pub struct ExpireOffsets {
     /// Groups that were at rest when this was proposed; one that has changed since is left alone.
     #[prost(message, repeated, tag = "3")]
     pub groups: ::prost::alloc::vec::Vec<GroupAtRevision>,
+    /// The offsets become `ExpiredOffsets`. Level 15.
+    #[prost(bool, tag = "4")]
+    pub keeps_offsets: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DeleteTopics {
@@ -752,15 +758,87 @@ pub struct ReplacedPositions {
     pub first: i64,
     #[prost(int64, tag = "3")]
     pub last: i64,
-    /// The group has committed in the restored topic since.
+    /// The group has committed in the restored topic since. Only release 0.12.0 reads it.
     #[prost(bool, tag = "4")]
     pub has_commit: bool,
+}
+/// What a group gets back if it returns. Stored under `e/<group id>`. Level 15, as are the next five messages.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ExpiredOffsets {
+    /// Log index of the latest expiry.
+    #[prost(uint64, tag = "1")]
+    pub index: u64,
+    #[prost(bool, tag = "2")]
+    pub had_members: bool,
+    /// Otherwise all are starts.
+    #[prost(bool, tag = "3")]
+    pub has_commits: bool,
+    /// Sorted by id.
+    #[prost(message, repeated, tag = "4")]
+    pub topics: ::prost::alloc::vec::Vec<ExpiredTopic>,
+}
+/// The lists have one entry for each partition, in ascending order.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ExpiredTopic {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub topic_id: ::prost::bytes::Bytes,
+    #[prost(string, tag = "2")]
+    pub topic: ::prost::alloc::string::String,
+    #[prost(int32, repeated, tag = "3")]
+    pub partitions: ::prost::alloc::vec::Vec<i32>,
+    #[prost(int64, repeated, tag = "4")]
+    pub offsets: ::prost::alloc::vec::Vec<i64>,
+    #[prost(sint32, repeated, tag = "5")]
+    pub leader_epochs: ::prost::alloc::vec::Vec<i32>,
+    /// Empty if no offset has any.
+    #[prost(string, repeated, tag = "6")]
+    pub metadata: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+/// Makes ordinary offsets of a group's expired ones in these topics.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReviveOffsets {
+    #[prost(string, tag = "1")]
+    pub group: ::prost::alloc::string::String,
+    #[prost(int64, tag = "2")]
+    pub time_ms: i64,
+    #[prost(bytes = "bytes", repeated, tag = "3")]
+    pub topic_ids: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+}
+/// Gives these groups offset 0 in the new partitions of topics that they read.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct AddPartitions {
+    #[prost(message, repeated, tag = "1")]
+    pub topics: ::prost::alloc::vec::Vec<NewPartitions>,
+    #[prost(string, repeated, tag = "2")]
+    pub groups: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// No further groups follow. Each `count` is stored as a `SubscribedTopic` under `n/<topic id>`. The id of zeros says that
+    /// all topics of the cluster are among those.
+    #[prost(bool, tag = "3")]
+    pub is_last: bool,
+}
+/// The partitions from `first` up to `count`, exclusive.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct NewPartitions {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub topic_id: ::prost::bytes::Bytes,
+    #[prost(string, tag = "2")]
+    pub topic: ::prost::alloc::string::String,
+    #[prost(int32, tag = "3")]
+    pub first: i32,
+    #[prost(int32, tag = "4")]
+    pub count: i32,
+}
+/// Removes the offsets of a group that has only starts.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DropStarts {
+    #[prost(string, tag = "1")]
+    pub group: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Command {
     #[prost(
         oneof = "command::Kind",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 20, 21, 22, 23"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 20, 21, 22, 23, 24, 25, 26, 27"
     )]
     pub kind: ::core::option::Option<command::Kind>,
 }
@@ -810,6 +888,16 @@ pub mod command {
         LowerOffsets(super::LowerOffsets),
         #[prost(message, tag = "23")]
         ReplaceTopic(super::ReplaceTopic),
+        /// Where members began, for partitions without an offset. Only group and offsets of an item count. Level 15, as are
+        /// the next three.
+        #[prost(message, tag = "24")]
+        StoreStarts(super::CommitBatch),
+        #[prost(message, tag = "25")]
+        DropStarts(super::DropStarts),
+        #[prost(message, tag = "26")]
+        AddPartitions(super::AddPartitions),
+        #[prost(message, tag = "27")]
+        ReviveOffsets(super::ReviveOffsets),
     }
 }
 /// The phases that survive a change of coordinator. PreparingRebalance is not one: after a failover it is

@@ -96,6 +96,27 @@ impl Membership {
         }
     }
 
+    /// The generation, or the group epoch.
+    pub fn generation(&self) -> i32 {
+        match self {
+            Self::Classic(record) => record.generation,
+            _ => self.epoch_group().map_or(0, |group| group.header.group_epoch),
+        }
+    }
+
+    /// The client id and address of each member.
+    pub fn clients(&self) -> impl Iterator<Item = (&str, &str)> {
+        let classic = if let Self::Classic(record) = self { &record.members[..] } else { &[] };
+        let others = self.epoch_group().into_iter().flat_map(EpochGroup::members).map(|(_, it)| &it.profile);
+        let classic = classic.iter().map(|it| (&*it.client_id, &*it.client_host));
+        classic.chain(others.map(|it| (&*it.client_id, &*it.client_host)))
+    }
+
+    /// Whether its members are or were consumers.
+    pub fn had_consumers(&self) -> bool {
+        matches!(self, Self::Streams(_)) || self.protocol_type() == CONSUMER_PROTOCOL_TYPE
+    }
+
     /// The members, if the coordinator computes their assignment.
     pub fn epoch_group(&self) -> Option<&EpochGroup> {
         match self {

@@ -7,6 +7,7 @@ pub(crate) mod view;
 
 use std::collections::BTreeMap;
 
+use imbl::OrdMap;
 use milena_state_machine::Changes;
 use prost::Message;
 
@@ -16,6 +17,7 @@ use crate::groups::kinds::Membership;
 use crate::groups::records::{group_key, offset_key};
 use crate::groups::table::GroupTable;
 use crate::offsets::committed::TopicOffsets;
+use crate::offsets::expired::ExpiredGroups;
 use crate::offsets::kept::KeptChanges;
 use crate::offsets::pending::PendingOffset;
 use crate::offsets::sorted::SortedMap;
@@ -36,6 +38,9 @@ pub struct Groups {
     pub(crate) entries: GroupTable,
     pub(crate) share_quorum: Option<stored::ShareQuorum>,
     pub(crate) earlier: KeptChanges,
+    pub(crate) expired: ExpiredGroups,
+    /// By topic, the number of partitions up to which its groups have got their starts.
+    pub(crate) partition_counts: OrdMap<TopicId, i32>,
 }
 
 /// One group: its membership, and its offsets if it has any.
@@ -76,6 +81,8 @@ pub enum Answer {
         /// Groups with nothing left.
         groups: u64,
     },
+    /// Expiry has made room by forgetting these groups, each with its offsets as text.
+    Forgotten(Vec<(String, String)>),
 }
 
 impl StoredGroup {
@@ -98,7 +105,7 @@ impl Groups {
             Kind::DeleteGroup(it) => Answer::GroupDeleted(self.delete_group(it, changes)),
             Kind::CommitBatch(it) => Answer::Commits(self.commit_batch(it, changes)),
             Kind::DeleteOffsets(it) => Answer::OffsetsDeleted(self.delete_offsets(it, changes)),
-            Kind::ExpireOffsets(it) => self.expire_offsets(it, changes),
+            Kind::ExpireOffsets(it) => self.expire_offsets(index, it, changes),
             Kind::DeleteTopics(it) => self.delete_topics(it, changes),
             Kind::ChangeConsumerGroup(it) => self.change_consumer_group(index, it, changes),
             Kind::ConvertToClassic(it) => self.convert_to_classic(index, it, changes),
@@ -110,6 +117,10 @@ impl Groups {
             Kind::KeepOffsets(it) => self.keep_offsets(index, it, changes),
             Kind::LowerOffsets(it) => self.lower_offsets(index, it, changes),
             Kind::ReplaceTopic(it) => self.replace_topic(index, it, changes),
+            Kind::StoreStarts(it) => self.store_starts(it, changes),
+            Kind::DropStarts(it) => self.drop_starts(&it.group, changes),
+            Kind::AddPartitions(it) => self.add_partitions(it, changes),
+            Kind::ReviveOffsets(it) => self.revive_offsets(it, changes),
             Kind::ReleaseCopies(it) => self.release_copies(it, changes),
             Kind::FormShareQuorum(it) => self.form_share_quorum(it, changes),
             Kind::TxnCommitOffsets(it) => Answer::OffsetsPending(self.commit_pending(index, it, changes)),
@@ -179,11 +190,13 @@ impl Groups {
         command: &stored::DeleteGroup,
         changes: &mut Changes,
     ) -> Result<(), Refusal> {
-        let entry = self.entries.get(&command.group).ok_or(Refusal::GroupIdNotFound)?;
-        if !entry.membership.is_empty() {
-            return Err(Refusal::NonEmptyGroup);
+        match self.entries.get(&command.group) {
+            Some(entry) if !entry.membership.is_empty() => return Err(Refusal::NonEmptyGroup),
+            None if !self.expired.contains(&command.group) => return Err(Refusal::GroupIdNotFound),
+            _ => {}
         }
         self.remove_entry(&command.group, changes);
+        self.expired.set(&command.group, None, changes);
         Ok(())
     }
 

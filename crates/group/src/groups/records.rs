@@ -9,7 +9,8 @@
 //! `s/<group id>/<topic id>` for each of its topics. `q` holds the `ShareQuorum`. A streams group has the pairs of a
 //! consumer group, `a/<group id>` for its application, and `d/<group id>` for the description of its topology.
 //!
-//! `u/<log index, 8 bytes big-endian>` holds `EarlierOffsets`, which outlive their group.
+//! `u/<log index, 8 bytes big-endian>` holds `EarlierOffsets`, which outlive their group. So do the `ExpiredOffsets` under
+//! `e/<group id>`. `n/<topic id>` holds the number of a topic's partitions.
 
 use bytes::Bytes;
 use milena_levels::{NotWhole, whole};
@@ -31,6 +32,8 @@ pub(crate) const SHARE_QUORUM: &[u8] = b"q";
 const SHARE_TOPIC: &[u8] = b"s/";
 const EARLIER: &[u8] = b"u/";
 const LOST: &[u8] = b"l/";
+pub(crate) const EXPIRED: &[u8] = b"e/";
+pub(crate) const PARTITION_COUNT: &[u8] = b"n/";
 
 const TAIL: usize = 1 + 16 + 4;
 const PENDING_TAIL: usize = TAIL + 8;
@@ -62,6 +65,8 @@ enum Subject {
     Group(String, Part),
     ShareQuorum(stored::ShareQuorum),
     Earlier(u64, stored::EarlierOffsets),
+    Expired(String, stored::ExpiredOffsets),
+    PartitionCount(TopicId, stored::SubscribedTopic),
 }
 
 #[derive(Debug)]
@@ -85,6 +90,10 @@ impl Replicated for Groups {
         let (group, part) = match subject {
             Subject::Group(group, part) => (group, part),
             Subject::Earlier(index, earlier) => return self.earlier.put(index, earlier, changes),
+            Subject::Expired(group, it) => return self.expired.set(&group, Some(it), changes),
+            Subject::PartitionCount(id, it) => {
+                return self.set_partition_count(id, Some(it.partitions), changes);
+            }
             Subject::ShareQuorum(quorum) => return self.set_share_quorum(quorum, changes),
         };
         let entry = self.entries.get_or_create(&group);
@@ -138,6 +147,15 @@ impl Replicated for Groups {
             Key::Earlier(index) => {
                 return Ok(vec![Record(Subject::Earlier(index, whole(&*value).map_err(malformed)?))]);
             }
+            Key::Expired(group) => {
+                return Ok(vec![Record(Subject::Expired(
+                    group.to_owned(),
+                    whole(&*value).map_err(malformed)?,
+                ))]);
+            }
+            Key::PartitionCount(id) => {
+                return Ok(vec![Record(Subject::PartitionCount(id, whole(&*value).map_err(malformed)?))]);
+            }
             Key::ShareQuorum => {
                 return Ok(vec![Record(Subject::ShareQuorum(whole(&*value).map_err(malformed)?))]);
             }
@@ -182,6 +200,8 @@ enum Key<'a> {
     ShareTopic(&'a str, TopicId),
     ShareQuorum,
     Earlier(u64),
+    Expired(&'a str),
+    PartitionCount(TopicId),
     Offset(&'a str, TopicId, i32),
     Pending(&'a str, TopicId, i32, i64),
     Lost(&'a str, TopicId, i32),
@@ -209,6 +229,12 @@ impl<'a> Key<'a> {
         }
         if let Some(index) = key.strip_prefix(EARLIER) {
             return Some(Self::Earlier(u64::from_be_bytes(index.try_into().ok()?)));
+        }
+        if let Some(group) = key.strip_prefix(EXPIRED) {
+            return std::str::from_utf8(group).ok().map(Self::Expired);
+        }
+        if let Some(id) = key.strip_prefix(PARTITION_COUNT) {
+            return TopicId::from_stored(id).map(Self::PartitionCount);
         }
         if key == SHARE_QUORUM {
             return Some(Self::ShareQuorum);
@@ -241,7 +267,7 @@ pub fn group_of_offset(key: &[u8]) -> Option<&str> {
         Key::Offset(group, ..) => Some(group),
         Key::Group(_) | Key::Header(_) | Key::Member(..) | Key::Pending(..) | Key::Earlier(_) => None,
         Key::ShareTopic(..) | Key::ShareQuorum | Key::Application(_) | Key::Description(_) => None,
-        Key::Lost(..) => None,
+        Key::Lost(..) | Key::Expired(_) | Key::PartitionCount(_) => None,
     }
 }
 

@@ -41,6 +41,11 @@ impl<'a> GroupView<'a> {
         self.entry.membership.len()
     }
 
+    /// The client id and address of each member.
+    pub fn clients(self) -> Vec<(&'a str, &'a str)> {
+        self.entry.membership.clients().collect()
+    }
+
     /// When its members last changed, or when it was created if it never had any. Milliseconds since 1970.
     pub fn members_changed_ms(self) -> i64 {
         self.entry.membership.time_ms()
@@ -48,7 +53,7 @@ impl<'a> GroupView<'a> {
 
     /// Its offsets, topic by topic, partitions ascending.
     pub fn offsets(self) -> impl Iterator<Item = (TopicId, i32, &'a Committed)> {
-        let topics = self.entry.offsets.iter();
+        let topics = self.entry.offsets.iter().take(if self.entry.has_commits() { usize::MAX } else { 0 });
         topics.flat_map(|(id, topic)| topic.partitions.iter().map(|(partition, it)| (*id, *partition, it)))
     }
 }

@@ -27,6 +27,8 @@ pub struct Committed {
     pub commit_time_ms: i64,
     /// When it expires, if the request named its own retention.
     pub expire_time_ms: Option<i64>,
+    /// No client has committed it: the coordinator has stored where the group begins in the partition.
+    pub is_start: bool,
 }
 
 #[derive(Debug, Clone, PartialEq)]
@@ -42,6 +44,12 @@ impl TopicOffsets {
 }
 
 impl Committed {
+    /// An offset without leader epoch, metadata or a retention of its own.
+    pub(crate) fn plain(offset: i64, commit_time_ms: i64) -> Self {
+        let metadata = String::new();
+        Self { offset, leader_epoch: -1, metadata, commit_time_ms, expire_time_ms: None, is_start: false }
+    }
+
     pub(crate) fn to_stored(&self, topic: &str) -> stored::Offset {
         stored::Offset {
             topic: topic.to_owned(),
@@ -50,6 +58,7 @@ impl Committed {
             metadata: self.metadata.clone(),
             commit_time_ms: self.commit_time_ms,
             expire_time_ms: self.expire_time_ms,
+            is_start: self.is_start,
         }
     }
 
@@ -60,13 +69,16 @@ impl Committed {
             metadata: stored.metadata,
             commit_time_ms: stored.commit_time_ms,
             expire_time_ms: stored.expire_time_ms,
+            is_start: stored.is_start,
         }
     }
 }
 
 impl Groups {
+    /// The offset that tools see. Like the next two, it leaves out the starts of a group that has never committed.
     pub fn offset(&self, group: &str, topic_id: TopicId, partition: i32) -> Option<&Committed> {
-        self.entries.get(group)?.offsets.get(&topic_id)?.partitions.get(&partition)
+        let entry = self.entries.get(group)?;
+        entry.committed(topic_id, partition).filter(|it| !it.is_start || entry.has_commits())
     }
 
     /// All offsets of the group, topic by topic, partitions ascending; none for an unknown group.
@@ -74,14 +86,15 @@ impl Groups {
         &'a self,
         group: &str,
     ) -> impl Iterator<Item = (TopicId, &'a str, i32, &'a Committed)> + use<'a> {
-        self.entries.get(group).into_iter().flat_map(|entry| entry.offsets.iter()).flat_map(|(id, topic)| {
+        let entry = self.entries.get(group).filter(|it| it.has_commits());
+        entry.into_iter().flat_map(|entry| entry.offsets.iter()).flat_map(|(id, topic)| {
             topic.partitions.iter().map(|(partition, it)| (*id, topic.name.as_str(), *partition, it))
         })
     }
 
     /// All offsets of all groups, with the id and name of the topic, and the partition.
     pub fn all_offsets(&self) -> impl Iterator<Item = (&str, TopicId, &str, i32, &Committed)> {
-        self.entries.iter().flat_map(|(group, entry)| {
+        self.entries.iter().filter(|(_, it)| it.has_commits()).flat_map(|(group, entry)| {
             entry.offsets.iter().flat_map(move |(id, topic)| {
                 let partitions = topic.partitions.iter();
                 partitions.map(move |(partition, it)| (group, *id, topic.name.as_str(), *partition, it))
@@ -95,6 +108,7 @@ impl Groups {
     pub fn topic_ids(&self) -> BTreeSet<TopicId> {
         let mut ids = BTreeSet::new();
         self.entries.values().for_each(|entry| ids.extend(entry.topic_ids()));
+        ids.extend(self.expired.topic_ids().chain(self.counted_topics()));
         ids
     }
 
@@ -148,6 +162,7 @@ impl Groups {
                 metadata: it.metadata.clone(),
                 commit_time_ms: time_ms,
                 expire_time_ms,
+                is_start: false,
             };
             entry.drop_pending(&item.group, topic_id, it.partition, changes);
             entry.put_offset(&item.group, topic_id, &it.topic, it.partition, committed, changes);
@@ -162,7 +177,7 @@ impl Groups {
     ) -> Result<Vec<Result<(), Refusal>>, Refusal> {
         let entry = self.entries.get_mut(&command.group).ok_or(Refusal::GroupIdNotFound)?;
         let subscription = entry.membership.protected_topics()?;
-        let mut outcomes = Vec::with_capacity(command.partitions.len());
+        let (mut outcomes, mut deleted) = (Vec::with_capacity(command.partitions.len()), BTreeSet::new());
         for it in &command.partitions {
             let Some(topic_id) = TopicId::from_stored(&it.topic_id) else {
                 outcomes.push(Ok(()));
@@ -175,8 +190,11 @@ impl Groups {
             }
             entry.remove_offset(&command.group, topic_id, it.partition, changes);
             entry.drop_pending(&command.group, topic_id, it.partition, changes);
+            deleted.insert((topic_id, it.partition));
             outcomes.push(Ok(()));
         }
+        self.expired
+            .change(&command.group, changes, |_, all| all.retain(|place, _| !deleted.contains(place)));
         Ok(outcomes)
     }
 
@@ -196,6 +214,10 @@ impl Groups {
                 }
             }
         });
+        for group in self.expired.with_topic(|id| ids.contains(&id)) {
+            self.expired.change(&group, changes, |_, all| all.retain(|(id, _), _| !ids.contains(id)));
+        }
+        ids.iter().for_each(|id| self.set_partition_count(*id, None, changes));
         Answer::Removed { offsets: removed, groups: 0 }
     }
 

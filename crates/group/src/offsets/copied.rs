@@ -71,7 +71,7 @@ impl Groups {
             let mut offsets = entry.offsets.get(&topic).into_iter().flat_map(|it| it.partitions.values());
             let is_share = matches!(entry.membership, Membership::Share(_));
             (entry.membership.revision() == 0 || (entry.membership.is_empty() && !is_share))
-                && offsets.all(|it| it.expire_time_ms == NEVER)
+                && offsets.all(|it| it.expire_time_ms == NEVER || it.is_start)
                 && entry.pending.keys().all(|(id, ..)| *id != topic)
         })
     }
@@ -103,6 +103,7 @@ impl Groups {
                     metadata: it.metadata.clone(),
                     commit_time_ms: batch.leader_time_ms,
                     expire_time_ms: NEVER,
+                    is_start: false,
                 };
                 if let Some(entry) = self.entries.get_mut(group) {
                     entry.put_offset(group, it.place().0, &it.topic, it.partition, committed, changes);
@@ -156,7 +157,12 @@ mod tests {
 
     fn expire(now_ms: i64) -> Command {
         let groups = vec![stored::GroupAtRevision { group: "g".into(), revision: 0 }];
-        Command(Kind::ExpireOffsets(stored::ExpireOffsets { now_ms, retention_ms: DAY_MS, groups }))
+        Command(Kind::ExpireOffsets(stored::ExpireOffsets {
+            now_ms,
+            retention_ms: DAY_MS,
+            groups,
+            keeps_offsets: false,
+        }))
     }
 
     #[test]

@@ -30,7 +30,7 @@ impl Step<'_> {
         for (topic_id, topic, partition) in delete.partitions {
             if subscription.includes(topic_id, &topic) {
                 outcomes.push(Some(Err(Refusal::GroupSubscribedToTopic)));
-            } else if self.groups.offset(&delete.group, topic_id, partition).is_none() {
+            } else if self.groups.position(&delete.group, topic_id, partition).is_none() {
                 outcomes.push(Some(Ok(())));
             } else {
                 outcomes.push(None);

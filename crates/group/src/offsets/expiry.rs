@@ -5,11 +5,12 @@ use std::collections::BTreeSet;
 use milena_bug_switches::{Bug, is_on};
 use milena_state_machine::Changes;
 
-use crate::catalog::Catalog;
+use crate::catalog::{Catalog, CatalogTopic};
 use crate::classic::consumer_protocol::subscribed_topics;
 use crate::epochs::group::EpochGroup;
 use crate::groups::{Answer, Groups, StoredGroup};
 use crate::offsets::committed::Committed;
+use crate::offsets::expired;
 use crate::stored;
 use crate::topic::TopicId;
 
@@ -48,6 +49,17 @@ impl Subscription {
     /// No topic.
     pub fn none() -> Self {
         Self::Topics(BTreeSet::new())
+    }
+
+    /// Those that exist, some of them more than once.
+    pub(crate) fn topics<'a>(&self, catalog: &'a dyn Catalog) -> Vec<CatalogTopic<'a>> {
+        let (names, ids) = match self {
+            Self::Topics(names) => (names, None),
+            Self::Assigned(names, ids) => (names, Some(ids)),
+            Self::Unknown => return catalog.topics().collect(),
+        };
+        let of_ids = ids.into_iter().flatten().filter_map(|id| catalog.topic(catalog.topic_name(*id)?));
+        names.iter().filter_map(|it| catalog.topic(it)).chain(of_ids).collect()
     }
 
     pub(crate) fn includes(&self, id: TopicId, topic: &str) -> bool {
@@ -95,6 +107,7 @@ impl Groups {
 
     pub(crate) fn expire_offsets(
         &mut self,
+        index: u64,
         command: &stored::ExpireOffsets,
         changes: &mut Changes,
     ) -> Answer {
@@ -107,8 +120,11 @@ impl Groups {
             if entry.membership.revision() != it.revision && !is_on(Bug::ExpireOffsetsInUse) {
                 continue;
             }
-            for (topic_id, partition) in entry.expired(command.now_ms, command.retention_ms).into_iter().rev()
-            {
+            let expired = entry.expired(command.now_ms, command.retention_ms);
+            if command.keeps_offsets {
+                self.expired.add(&it.group, (entry, &expired), index, changes);
+            }
+            for (topic_id, partition) in expired.into_iter().rev() {
                 entry.remove_offset(&it.group, topic_id, partition, changes);
                 offsets += 1;
             }
@@ -117,7 +133,10 @@ impl Groups {
                 groups += 1;
             }
         }
-        Answer::Removed { offsets, groups }
+        match self.expired.limit(expired::LIMITS, changes) {
+            forgotten if forgotten.is_empty() => Answer::Removed { offsets, groups },
+            forgotten => Answer::Forgotten(forgotten),
+        }
     }
 }
 
@@ -133,7 +152,10 @@ impl StoredGroup {
     /// Partitions whose offset has expired at `now_ms`.
     fn expired(&self, now_ms: i64, retention_ms: i64) -> Vec<(TopicId, i32)> {
         let Some((since, subscription)) = self.membership.expiry_rule() else { return Vec::new() };
+        // To its clients such a group has no offsets, and Kafka removes it at once.
+        let has_only_starts = self.membership.is_empty() && !self.has_commits();
         let is_expired = |it: &Committed| match it.expire_time_ms {
+            _ if has_only_starts => true,
             Some(expire_time_ms) => now_ms >= expire_time_ms,
             None => now_ms.saturating_sub(since.max(it.commit_time_ms)) >= retention_ms,
         };

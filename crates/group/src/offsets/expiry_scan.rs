@@ -107,7 +107,8 @@ impl ExpiryScan {
             self.schedule(step.now, false, step.term);
         }
         if !groups.is_empty() || (!more && state.earlier.expired(now_ms).next().is_some()) {
-            let expire = stored::ExpireOffsets { now_ms, retention_ms, groups };
+            let keeps_offsets = step.term.catalog.keeps_positions();
+            let expire = stored::ExpireOffsets { now_ms, retention_ms, groups, keeps_offsets };
             step.propose(ProposalOwner::Housekeeping, Kind::ExpireOffsets(expire));
         }
     }

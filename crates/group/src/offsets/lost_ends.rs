@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 
 use milena_state_machine::Changes;
 
+use crate::catalog::{Catalog, CatalogTopic};
 use crate::classic::messages::{Leave, LeavingMember};
 use crate::command::Command;
 use crate::groups::kinds::Membership;
@@ -60,20 +61,20 @@ impl LostEnds {
 
     /// The requests that remove all members of the groups that read these logs, after the command.
     ///
-    /// A removed member loses its position in a partition without a commit, and by default goes on at the latest offset. So
-    /// such a group keeps its members unless one of its offsets was lowered. That partition may be in any of `topics`,
-    /// which come with their numbers of partitions.
-    pub fn removals(&self, groups: &Groups, topics: &[(TopicId, &str, i32)]) -> Vec<Leave> {
+    /// A removed member loses its position in a partition without an offset, and by default goes on at the latest one. So
+    /// such a group keeps its members unless one of its offsets was lowered.
+    pub fn removals(&self, groups: &Groups, catalog: &dyn Catalog) -> Vec<Leave> {
         let reading = groups.entries.iter().filter(|(_, entry)| {
             let read = self.concerning(entry).into_iter().filter(|it| it.2);
             let places = Vec::from_iter(read.map(|(id, it, _)| (id, it.partition)));
             let was_lowered = |place| entry.lost.get(place).is_some_and(|it| it.highest > it.end);
-            let are_committed = |subscription: Subscription| {
-                let mut read = topics.iter().filter(|it| subscription.includes(it.0, it.1));
-                read.all(|&(id, _, count)| (0..count).all(|index| entry.committed(id, index).is_some()))
+            let have_offsets = |subscription: Subscription| {
+                let is_whole =
+                    |it: &CatalogTopic<'_>| (0..it.partitions).all(|at| entry.committed(it.id, at).is_some());
+                subscription.topics(catalog).iter().all(is_whole)
             };
             places.iter().any(was_lowered)
-                || !places.is_empty() && entry.membership.protected_topics().is_ok_and(are_committed)
+                || !places.is_empty() && entry.membership.protected_topics().is_ok_and(have_offsets)
         });
         reading.map(|(group, entry)| entry.removal(group)).collect()
     }
@@ -123,6 +124,15 @@ impl Groups {
                 }
             },
         );
+        for group in self.expired.with_topic(|id| ends.0.contains_key(&id)) {
+            self.expired.change(&group, changes, |_, all| {
+                for (id, lost) in ends.0.iter().flat_map(|(id, ends)| ends.iter().map(move |it| (*id, it))) {
+                    if let Some(it) = all.get_mut(&(id, lost.partition)).filter(|it| it.offset > lost.end) {
+                        (it.offset, it.leader_epoch) = (lost.end, -1);
+                    }
+                }
+            });
+        }
         Answer::Noted
     }
 }

@@ -85,6 +85,7 @@ impl Groups {
                     metadata: it.metadata.clone(),
                     commit_time_ms: command.leader_time_ms,
                     expire_time_ms: None,
+                    is_start: false,
                 },
                 producer_epoch: command.producer_epoch,
                 index,

@@ -66,12 +66,8 @@ impl stored::ReplacedPositions {
             (true, true) => false,
             // It has kept its position. Without a rebalance, a fetch of offsets need not change that.
             (true, false) | (false, true) => is_old,
-            // A tool, or a consumer that has connected again. That one may have read on beyond `last`.
-            (false, false) => {
-                is_old
-                    || (skips && (offset <= self.last || !self.has_commit))
-                    || (is_within && self.first > 0)
-            }
+            // A tool, or a consumer that was not connected at the restore and has committed in the replaced topic.
+            (false, false) => is_old || (is_within && self.first > 0),
         };
         // Tools keep notes under negative offsets.
         if is_refused && offset >= 0 { CommitDecision::Refuse } else { CommitDecision::Accept }
@@ -106,17 +102,12 @@ impl Groups {
         // A transaction may name only the group, although its consumer is a member.
         let source = CommitSource { is_member: source.is_member || !entry.membership.is_empty(), ..source };
         for it in offsets {
-            let Some(mut mark) = entry.lost.get(&(it.topic_id, it.partition)).and_then(|it| it.replaced)
-            else {
+            let Some(mark) = entry.lost.get(&(it.topic_id, it.partition)).and_then(|it| it.replaced) else {
                 continue;
             };
             let present = entry
                 .committed(it.topic_id, it.partition)
                 .map_or((-1, -1), |it| (it.offset, it.leader_epoch));
-            // A consumer commits no idle partition, so one commit in the topic counts for all.
-            let mut marks = entry.lost.range((it.topic_id, 0)..=(it.topic_id, i32::MAX));
-            mark.has_commit |=
-                !source.is_member && marks.any(|it| it.1.replaced.is_some_and(|it| it.has_commit));
             match mark.judge(source, has_fetched((mark.index, it.partition)), it.offset, present.0) {
                 CommitDecision::Accept => {}
                 CommitDecision::Ignore => (it.offset, it.leader_epoch) = present,
@@ -145,6 +136,7 @@ impl Groups {
             }
             let topics = [id, replaced].into_iter().filter_map(|it| entry.offsets.get(&it));
             let commits = topics.flat_map(|it| it.partitions.values()).any(|it| it.offset >= 0);
+            let is_start = !entry.has_commits();
             for ((&start, &end), partition) in command.starts.iter().zip(&command.ends).zip(0..) {
                 let committed = entry.highest_offset(replaced, partition);
                 let (first, last) = (committed.unwrap_or(0), end.max(committed.unwrap_or(-1)));
@@ -154,13 +146,7 @@ impl Groups {
                 entry.set_lost(group, (id, partition), Some(lost), changes);
                 // Without an offset the group would go on at the end, and skip what it has not read of the replaced topic.
                 if commits && start >= 0 && entry.committed(id, partition).is_none() {
-                    let committed = Committed {
-                        offset: start,
-                        leader_epoch: -1,
-                        metadata: String::new(),
-                        commit_time_ms: command.leader_time_ms,
-                        expire_time_ms: None,
-                    };
+                    let committed = Committed { is_start, ..Committed::plain(start, command.leader_time_ms) };
                     entry.put_offset(group, id, &command.topic, partition, committed, changes);
                 }
             }

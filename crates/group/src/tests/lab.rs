@@ -222,6 +222,10 @@ fn render_command(command: &Command) -> String {
         Kind::KeepOffsets(it) => format!("keep offsets of {}", it.group),
         Kind::LowerOffsets(it) => format!("lower offsets of {} partitions", it.ends.len()),
         Kind::ReplaceTopic(it) => format!("replace topic {}", it.topic),
+        Kind::StoreStarts(it) => format!("store {} starts", it.items.len()),
+        Kind::DropStarts(it) => format!("drop starts of {}", it.group),
+        Kind::AddPartitions(it) => format!("add partitions to {} groups", it.groups.len()),
+        Kind::ReviveOffsets(it) => format!("revive offsets of {}", it.group),
         Kind::EmptyGroup(it) => format!("empty {}", it.group),
         Kind::DeleteGroup(it) => format!("delete {}", it.group),
         Kind::CopyOffsets(_) | Kind::CopyOffsetsToEmpty(_) | Kind::ReleaseCopies(_) => {

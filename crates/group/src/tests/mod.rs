@@ -5,6 +5,7 @@ mod consumers;
 mod lab;
 mod many_groups;
 mod pending;
+mod positions;
 mod properties;
 mod script;
 mod scripts;

@@ -135,6 +135,7 @@ impl Fixture {
             now_ms,
             retention_ms: 1,
             groups: vec![group],
+            keeps_offsets: false,
         }))
     }
 }

@@ -102,6 +102,7 @@ fn offset<'a>(
         commit_time_ms: it.commit_time_ms,
         // The largest time marks the copies of a mirror.
         expire_time_ms: it.expire_time_ms.map(|time| time.min(i64::MAX - 1)),
+        is_start: false,
     };
     Some((ImportedPartition { topic_id, topic: &key.topic, partition: key.partition }, committed))
 }

@@ -9,7 +9,7 @@ use milena_config::{
 
 use crate::decide::budgets::BudgetCheck;
 use crate::decide::default_minimum::{self, MIN_ISR};
-use crate::decide::{Decision, mirrors, placement, protection, tiers};
+use crate::decide::{Decision, mirrors, omitted, placement, protection, tiers};
 use crate::election::PartitionChange;
 use crate::records::{ConfigSet, PartitionSet};
 use crate::{BrokerId, Image, Record, Refusal, Resource, names};
@@ -127,7 +127,9 @@ fn alter(
         let mut given = next.clone();
         given.retain(|name, _| alteration.operations.iter().any(|it| it.0 == *name));
         check_effects(config, receiver, resource, &given)?;
-        Ok(next)
+        let names = |name: &str| alteration.operations.iter().any(|it| it.0 == name);
+        let kept = omitted::change(image, config, (resource, &next), &names, None);
+        Ok((next, kept))
     })
 }
 
@@ -135,7 +137,7 @@ fn alter(
 pub fn replace(
     image: &Image,
     config: &BrokerConfig,
-    receiver: BrokerId,
+    (receiver, now_ms): (BrokerId, i64),
     replacements: &[Replacement],
     validate_only: bool,
 ) -> Decision<AlterConfigsAnswer> {
@@ -148,7 +150,10 @@ pub fn replace(
         let mut next = all_stored(resource, &replacement.configs)?;
         check_effects(config, Some(receiver), resource, &next)?;
         protection::keep(config, now, &mut next);
-        Ok(next)
+        let until_ms = image.undo_ms(config).ok().map(|it| now_ms.saturating_add(it));
+        let kept =
+            omitted::change(image, config, (resource, &next), &|name| next.contains_key(name), until_ms);
+        Ok((next, kept))
     })
 }
 
@@ -168,14 +173,14 @@ fn stored(resource: &Resource, name: &str, text: &str) -> Result<String, Refusal
     })
 }
 
-/// Computes each resource's new overrides with `next`, checks them and makes the records.
+/// Computes each resource's new overrides and their further records with `next`, checks them and makes the records.
 fn alter_each(
     image: &Image,
     config: &BrokerConfig,
     receiver: Option<BrokerId>,
     targets: &[&Target],
     validate_only: bool,
-    next: impl Fn(usize, &Resource, &Overrides) -> Result<Overrides, Refusal>,
+    next: impl Fn(usize, &Resource, &Overrides) -> Result<(Overrides, Vec<Record>), Refusal>,
 ) -> Decision<AlterConfigsAnswer> {
     let mut records = Vec::new();
     let mut answer = Vec::new();
@@ -203,13 +208,13 @@ fn alter_one(
     receiver: Option<BrokerId>,
     target: &Target,
     records: &mut Vec<Record>,
-    next: impl FnOnce(&Resource, &Overrides) -> Result<Overrides, Refusal>,
+    next: impl FnOnce(&Resource, &Overrides) -> Result<(Overrides, Vec<Record>), Refusal>,
 ) -> Result<(), Refusal> {
     let resource =
         Resource::from_code(target.code, &target.name).ok_or(Refusal::UnknownResourceType(target.code))?;
     check_name(image, receiver, &resource)?;
     let now = image.overrides(&resource);
-    let mut next = next(&resource, &now)?;
+    let (mut next, further) = next(&resource, &now)?;
     // A dedicated controller lacks the defaults in the brokers' files.
     let knows_defaults = config.roles().broker;
     if !knows_defaults {
@@ -237,6 +242,8 @@ fn alter_one(
     if knows_defaults && let Resource::Topic(topic) = &resource {
         records.extend(tiers::switch_off(image, config, topic, (&now, &next))?);
     }
+    // First, so that no replica has the new settings without them.
+    records.extend(further);
     let removed = now.keys().filter(|name| !next.contains_key(*name)).map(|name| (name, None));
     // A broker's settings are written even if they stay the same: it makes the broker read its key stores again.
     let is_broker = matches!(resource, Resource::Broker(_));

@@ -98,6 +98,6 @@ pub fn forget(image: &Image, handled: &[LostEnd]) -> Decision<()> {
 }
 
 /// A mirror copies lost records again at the same offsets.
-fn is_mirrored(image: &Image, topic: Uuid) -> bool {
+pub(super) fn is_mirrored(image: &Image, topic: Uuid) -> bool {
     image.mirrors().topic(topic).is_some_and(|it| it.state != MirrorState::Promoted)
 }

@@ -12,7 +12,7 @@ pub(crate) const SETTING: &str = "milena.protected";
 /// hidden name.
 const FILE_DEFAULTS: &str = "~defaults";
 /// The settings that remove records, with the names of their defaults.
-const RETENTION: [(&str, &str); 5] = [
+pub(super) const RETENTION: [(&str, &str); 5] = [
     ("cleanup.policy", "log.cleanup.policy"),
     ("delete.retention.ms", "log.cleaner.delete.retention.ms"),
     ("min.compaction.lag.ms", "log.cleaner.min.compaction.lag.ms"),

@@ -138,7 +138,7 @@ fn a_leader_that_meets_the_minimum_alone_leaves_no_other_replica_eligible() {
     lab.fence(1);
     lab.fence(2);
     let replacement = Replacement { target: Target { code: 2, name: "t".into() }, configs: min_isr("1") };
-    let decision = configs::replace(lab.image(), &lab.config, BrokerId(1), &[replacement], false);
+    let decision = configs::replace(lab.image(), &lab.config, (BrokerId(1), 0), &[replacement], false);
     lab.commit(decision);
     assert_eq!(lab.shape("t", 0), (vec![1, 2], vec![], vec![1, 2], None));
     lab.unfence(2);

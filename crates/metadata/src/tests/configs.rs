@@ -216,7 +216,7 @@ fn the_older_api_replaces_all_overrides() {
         configs: configs.iter().map(|(name, value)| (name.to_string(), value.map(str::to_owned))).collect(),
     };
     let ask = |lab: &mut Lab, configs: &[(&str, Option<&str>)]| {
-        let decision = replace(lab.image(), &lab.config, BrokerId(1), &[replacement(configs)], false);
+        let decision = replace(lab.image(), &lab.config, (BrokerId(1), 0), &[replacement(configs)], false);
         lab.commit(decision).remove(0).1
     };
     assert_eq!(ask(&mut lab, &[("flush.ms", Some("7"))]), Ok(()));

@@ -71,3 +71,26 @@ fn note_keeps_the_lowest_end_until_the_latest_loss_is_handled() {
     lab.commit(lost_ends::forget(lab.image(), &Vec::from_iter(lab.image().lost_ends())));
     assert_eq!(notes(&lab), []);
 }
+
+#[test]
+fn later_start_from_the_same_metadata_has_higher_epochs_up_to_a_limit() {
+    use crate::decide::{Decision, downtime};
+    const DAY_MS: i64 = 86_400_000;
+    let mut lab = lab();
+    lab.commit(downtime::note_running(lab.image(), DAY_MS));
+    assert_eq!(downtime::note_running(lab.image(), DAY_MS + 1).records, []);
+    let start = |lab: &Lab, now_ms| {
+        let mut decision = Decision::unchanged(());
+        downtime::skip_epochs(lab.image(), now_ms, &mut decision);
+        decision
+    };
+    let epoch_after = |down_ms| {
+        start(&lab, DAY_MS + down_ms).preview(lab.image()).topic("t").unwrap().partitions[1].leader_epoch.0
+    };
+    let downtimes = [-DAY_MS, 999, 2_000, DAY_MS, 5 * DAY_MS, 5 * DAY_MS + 300_000, 9_000 * DAY_MS];
+    assert_eq!(downtimes.map(epoch_after), [0, 0, 2, 86_400, 345_888, 345_889, 450_000]);
+    for year in 1..3_000 {
+        lab.commit(start(&lab, year * 400 * DAY_MS));
+    }
+    assert_eq!(lab.partition("t", 0).leader_epoch.0, 1 << 30);
+}

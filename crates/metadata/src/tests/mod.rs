@@ -17,6 +17,7 @@ mod leaders;
 mod longest_log;
 mod lost_ends;
 mod mirrors;
+mod omitted;
 mod outages;
 mod partitions;
 mod placement;

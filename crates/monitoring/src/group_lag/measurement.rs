@@ -3,17 +3,23 @@
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
-use milena_group::GroupView;
+use milena_group::{GroupView, Groups};
 use milena_metadata::BrokerId;
 use milena_records::Offset;
 use milena_replica::TimeRead;
+use milena_replica_manager::listings::ClientKey;
 use milena_replica_manager::partitions::Partitions;
 use milena_replica_manager::replica::Replica;
 use milena_server_common::clock;
 use milena_wire::Uuid;
+use tracing::warn;
 
 use super::PartitionLag;
+use super::missed::{Missed, Sighting};
 use super::selection::{Candidate, Usage};
+
+/// Most partitions in one event.
+const PARTITIONS_PER_EVENT: usize = 50;
 
 /// Timestamps of records by topic, partition and offset. With them a group without progress costs no read.
 pub(super) type Timestamps = HashMap<(Uuid, i32, i64), i64>;
@@ -34,11 +40,19 @@ pub(super) struct Measurement<'a> {
     seen: BTreeMap<(Uuid, i32), Option<Led>>,
     /// The timestamps that this measurement has needed.
     pub(super) timestamps: Timestamps,
+    /// The places in which a group has only markers left, with their ends.
+    only_markers: Vec<(super::missed::Place, i64)>,
 }
 
 impl<'a> Measurement<'a> {
     pub(super) fn new(broker: BrokerId, partitions: &'a Partitions) -> Self {
-        Self { broker, partitions, seen: BTreeMap::new(), timestamps: Timestamps::new() }
+        Self {
+            broker,
+            partitions,
+            seen: BTreeMap::new(),
+            timestamps: Timestamps::new(),
+            only_markers: Vec::new(),
+        }
     }
 
     /// The group's lag in records; `None` if it has no offset here. This reads no log.
@@ -50,8 +64,7 @@ impl<'a> Measurement<'a> {
         let (mut records, mut committed_ms, mut partitions) = (0_i64, i64::MIN, 0);
         for (topic, partition, committed) in group.offsets() {
             let Some(led) = self.led(Uuid(topic.0), partition, committed.offset) else { continue };
-            records =
-                records.saturating_add(records_behind(committed.offset, led.log_start, led.high_watermark));
+            records = records.saturating_add((led.high_watermark - committed.offset).max(0));
             committed_ms = committed_ms.max(committed.commit_time_ms);
             partitions += 1;
         }
@@ -66,15 +79,17 @@ impl<'a> Measurement<'a> {
             let (topic, committed) = (Uuid(topic.0), committed.offset);
             let led = self.led(topic, partition, committed)?;
             let (replica, start, end) = (Arc::clone(&led.replica), led.log_start, led.high_watermark);
-            let (records, key) =
-                (records_behind(committed, start, end), (topic, partition, committed.max(start)));
-            let time = match records {
-                0 => None,
+            let (records, key) = ((end - committed).max(0), (topic, partition, committed.max(start)));
+            let time = match end - key.2 {
+                ..=0 => None,
                 _ => replica
                     .remote_time(Offset(committed))
                     .or(known.get(&key).or(self.timestamps.get(&key)).copied())
                     .or_else(|| replica.read_local(TimeRead::new(Offset(committed)))),
             };
+            if time.is_none() && (start..end).contains(&committed) {
+                self.only_markers.push(((Arc::clone(&name), topic, partition), end));
+            }
             self.timestamps.extend(time.map(|time| (key, time)));
             let age_ms = time.filter(|time| *time >= 0).map_or(0, |time| (clock::unix_ms() - time).max(0));
             Some(PartitionLag {
@@ -84,11 +99,70 @@ impl<'a> Measurement<'a> {
                 committed,
                 end,
                 records,
-                has_records: time.is_some(),
+                has_records: time.is_some() || committed < start,
+                retention_used: time.map_or(0.0, |_| retention_used(&replica, key.2, age_ms)),
                 seconds: age_ms as f64 / 1000.0,
             })
         });
         lags.collect()
+    }
+
+    /// Tells `missed` of the groups whose offsets are below a log start, or were `before`. Call it after [`Self::lags`].
+    pub(super) fn count_missed(&mut self, (before, groups): (&Groups, &Groups), missed: &mut Missed) {
+        let (partitions, now_ms) = (self.partitions, clock::monotonic_ms());
+        for group in groups.views() {
+            let (mut told, mut clients) = (Vec::new(), None);
+            for (topic, index, committed) in group.offsets() {
+                let (id, committed) = (Uuid(topic.0), committed.offset);
+                let Some(led) = self.led(id, index, committed).filter(|it| it.log_start > 0) else {
+                    continue;
+                };
+                let before =
+                    before.position(group.id(), topic, index).filter(|it| *it >= 0).unwrap_or(committed);
+                if before.min(committed) >= led.log_start {
+                    continue;
+                }
+                let (place, log_start) = ((Arc::from(group.id()), id, index), led.log_start);
+                let clients: &Vec<_> = clients.get_or_insert_with(|| {
+                    group
+                        .clients()
+                        .into_iter()
+                        .filter_map(|(id, host)| ClientKey::of_member(id, host))
+                        .collect()
+                });
+                // Only its next commit tells a consumer that is no member from other readers.
+                let listings = match clients.is_empty() {
+                    true if committed < log_start => Vec::new(),
+                    true => partitions.listings.of((id, index), None),
+                    false => {
+                        clients.iter().flat_map(|it| partitions.listings.of((id, index), Some(*it))).collect()
+                    }
+                };
+                let highest = if committed < log_start { i64::MAX } else { committed };
+                let began =
+                    listings.iter().filter(|it| it.is_fetched && (log_start..=highest).contains(&it.offset));
+                let (began, has_members) = (began.map(|it| it.offset).max(), !clients.is_empty());
+                if began.is_some() || committed < log_start || missed.follows(&place) {
+                    let range = missed.see(
+                        place,
+                        Sighting { before, committed, log_start, has_members, began },
+                        now_ms,
+                    );
+                    told.extend(
+                        range.map(|it| {
+                            format!("{}-{index} from {} to {}", led.replica.topic, it.start, it.end)
+                        }),
+                    );
+                }
+            }
+            for some in told.chunks(PARTITIONS_PER_EVENT) {
+                let (group, offsets) = (format!("{:.250}", group.id()), some.join(", "));
+                let cause = "its next records were deleted; by default a consumer then goes on at the end";
+                warn!(event = "missed", group, offsets, cause, "a group has missed records");
+            }
+        }
+        self.only_markers.drain(..).for_each(|(place, end)| missed.see_only_markers(place, end));
+        missed.end_measurement(|group| groups.contains(group));
     }
 
     /// The topics in which the group would skip the next records.
@@ -117,19 +191,11 @@ impl<'a> Measurement<'a> {
     }
 }
 
-/// Records that a group has not consumed. Those that retention has removed cannot be consumed any more.
-fn records_behind(committed: i64, start: i64, end: i64) -> i64 {
-    (end - committed.max(start)).max(0)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn lag_counts_what_is_there_to_be_consumed() {
-        for (committed, want) in [(40, 60), (10, 90), (5, 90), (100, 0), (120, 0)] {
-            assert_eq!(records_behind(committed, 10, 100), want, "{committed}");
-        }
-    }
+/// How near the record at `offset` is to its removal: its share of `retention.ms` or `retention.bytes`, whichever is higher.
+fn retention_used(replica: &Replica, offset: i64, age_ms: i64) -> f64 {
+    let kept = replica.config().total_retention();
+    let by_age = if kept.ms >= 0 { age_ms as f64 / kept.ms.max(1) as f64 } else { 0.0 };
+    // The bytes behind an offset that is only in the store are not known here.
+    let bytes = (kept.bytes >= 0).then(|| replica.backlog_bytes(offset)).filter(|it| *it != usize::MAX);
+    by_age.max(bytes.map_or(0.0, |it| it as f64 / kept.bytes.max(1) as f64))
 }

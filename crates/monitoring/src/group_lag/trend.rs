@@ -32,6 +32,12 @@ impl Trend {
         }
     }
 
+    /// By how much the value has grown in a second, from the oldest sample to `value`.
+    pub(super) fn growth(&self, now: Instant, value: i64) -> f64 {
+        let oldest = self.0.front().filter(|(at, _)| *at < now);
+        oldest.map_or(0.0, |(at, first)| (value - first) as f64 / (now - *at).as_secs_f64())
+    }
+
     /// The latest sample at `now`, and at each interval before it.
     pub(super) fn history(&self, now: Instant) -> Vec<i64> {
         let times = std::iter::successors(Some(now), |at| at.checked_sub(INTERVAL));

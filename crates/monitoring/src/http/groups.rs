@@ -125,6 +125,20 @@ fn groups(page: &mut Page, report: &LagReport, cluster: &str) {
             family.sample(&[("cluster_name", &cluster), ("group", group)], number(of(lag)));
         }
     }
+    let help =
+        "Records that the group has missed in the partitions led here, because its next ones were deleted.";
+    let mut family = page.family("milena_consumergroup_missed_records_total", Kind::Counter, help);
+    let others = report.missed.keys().filter(|it| !report.groups.contains_key(*it)).take(MOST_GROUPS);
+    for group in report.groups.keys().chain(others) {
+        let missed = report.missed.get(group).map_or(0, |it| it.0);
+        family.sample(&[("cluster_name", &cluster), ("group", group)], missed);
+    }
+    let help =
+        "Time until retention overtakes the group at its present pace; only from half of the retention on.";
+    let mut family = page.family("milena_consumergroup_seconds_until_loss", Kind::Gauge, help);
+    for (group, seconds) in report.groups.iter().filter_map(|(group, it)| Some((group, it.loss_seconds?))) {
+        family.sample(&[("cluster_name", &cluster), ("group", group)], seconds.round());
+    }
     let help = "Groups whose lag is left out; those with consumers are there.";
     page.gauge("milena_consumergroup_omitted_groups", help, report.omitted_groups);
     page.gauge("milena_consumergroup_omitted_lag", "Lag of these groups in records.", report.omitted_records);

@@ -8,6 +8,7 @@ use std::sync::{Arc, OnceLock};
 use milena_cluster::Cluster;
 use milena_quotas::QuotaKind;
 use milena_replica_manager::client_link::ClientLink;
+use milena_replica_manager::listings::ClientKey;
 use milena_security::{Client, Operation, Principal, ResourceType};
 use milena_server_common::access::Access;
 use milena_server_common::audit::{AccessRequest, Actor};
@@ -16,6 +17,7 @@ use milena_server_common::clock;
 use milena_share_manager::ShareConnection;
 use milena_wire::{ApiKey, Text, Uuid};
 
+use crate::api::groups::absent_offsets::Unanswered;
 use crate::api::groups::offset_changes::CommitHistory;
 use crate::api::records::client_zone::ClientZone;
 use crate::api::response::Responder;
@@ -65,6 +67,8 @@ pub struct Session {
     pub(crate) fetch_session: AtomicI32,
     /// Its commits without a member.
     pub(crate) commits: CommitHistory,
+    /// The partitions in which it has begun without an offset.
+    pub(crate) unanswered: Unanswered,
 }
 
 impl Session {
@@ -104,6 +108,7 @@ impl Session {
             may_evict_at_ms: AtomicI64::new(i64::MIN),
             fetch_session: AtomicI32::new(0),
             commits: CommitHistory::default(),
+            unanswered: Unanswered::default(),
         }
     }
 
@@ -156,6 +161,11 @@ impl Caller {
     /// The client, for lines of the audit log. Changes of the metadata get theirs without it.
     pub fn actor(&self) -> Actor {
         Actor::new(&self.session.client, &self.client_id, self.api.name())
+    }
+
+    /// The client, as the leaders of partitions tell it from others.
+    pub(crate) fn client_key(&self) -> ClientKey {
+        ClientKey::new(&self.client_id, self.session.peer.ip())
     }
 
     /// The quota of this kind that holds for the client, if there is one.

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use milena_cluster::Cluster;
-use milena_coordinators::groups::Coordination;
+use milena_coordinators::groups::{Coordination, Starts};
 use milena_coordinators::producer_ids::ProducerIds;
 use milena_coordinators::transactions::{TransactionCoordinator, TxnVerifier};
 use milena_listeners::tls::ListenerTls;
@@ -40,6 +40,8 @@ pub struct Services {
     pub fetch_sessions: Arc<FetchSessions>,
     /// The group coordinator.
     pub coordination: Coordination,
+    /// Looks after the partitions in which groups have no offset.
+    pub starts: Arc<Starts>,
     /// Delivers records to share groups.
     pub shares: Arc<Shares>,
     pub registry: Arc<RegistryManager>,
@@ -108,6 +110,7 @@ parts! {
     Arc<FetchSessions>: fetch_sessions;
     Arc<DataDirs>: data_dirs;
     Coordination: coordination;
+    Arc<Starts>: starts;
     Arc<Shares>: shares;
     Arc<RegistryManager>: registry;
     TransactionCoordinator: transactions;

@@ -42,7 +42,13 @@ pub(crate) async fn answer(
         .parts
         .change(TIMEOUT_MS, |image| {
             let receiver = cluster.broker_id;
-            Ok(configs::replace(image, &settings, receiver, &usable, request.validate_only))
+            Ok(configs::replace(
+                image,
+                &settings,
+                (receiver, milena_server_common::clock::unix_ms_for_ages()),
+                &usable,
+                request.validate_only,
+            ))
         })
         .await;
     let mut responses: Vec<_> = match outcome {

@@ -1,5 +1,6 @@
 //! APIs for consumer groups and their committed offsets.
 
+pub(crate) mod absent_offsets;
 pub(crate) mod consumer_group_describe;
 pub(crate) mod consumer_group_heartbeat;
 pub(crate) mod delete_groups;

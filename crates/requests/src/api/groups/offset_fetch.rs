@@ -4,35 +4,37 @@
 //! Without a commit the offset is -1 and there is no error, even if the group does not exist. The response contains
 //! every commit that was acknowledged before the request. If the client requires stable offsets and an open transaction
 //! may still change one, it gets a retriable error. A request waits while the offsets of its topics are being lowered.
+//!
+//! For a named partition without a commit, see [`absent_offsets`].
 
+use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use milena_coordinators::error_codes::group_code;
-use milena_coordinators::groups::Coordination;
-use milena_group::{Committed, Groups, TopicId};
+use milena_coordinators::groups::{Coordination, Starts};
+use milena_group::{Committed, Groups, PartitionSet, Refusal, TopicId};
 use milena_metadata::PublicTopicId;
 use milena_server_common::view::View;
 use milena_wire::offset_fetch::{
-    OffsetFetchRequest, OffsetFetchRequestGroup, OffsetFetchRequestTopics, OffsetFetchResponse,
-    OffsetFetchResponseGroup, OffsetFetchResponsePartition, OffsetFetchResponsePartitions,
-    OffsetFetchResponseTopic, OffsetFetchResponseTopics,
+    OffsetFetchRequest, OffsetFetchRequestGroup, OffsetFetchRequestTopic, OffsetFetchRequestTopics,
+    OffsetFetchResponse, OffsetFetchResponseGroup, OffsetFetchResponsePartition,
+    OffsetFetchResponsePartitions, OffsetFetchResponseTopic, OffsetFetchResponseTopics,
 };
 use milena_wire::{ErrorCode, Uuid};
 
 use crate::api::context::{Caller, Context};
+use crate::api::groups::absent_offsets;
 
 /// Longest wait for the lowering of offsets after a log has lost its end.
 const LOWERING_WAIT: Duration = Duration::from_secs(2);
 
+type Parts = (Coordination, Arc<View>, Arc<Starts>);
+
 /// Handles one or several groups; older versions have a single group in other fields.
-pub(crate) async fn answer(
-    context: Context<(Coordination, Arc<View>)>,
-    request: OffsetFetchRequest,
-) -> OffsetFetchResponse {
-    let (coordination, view) = &context.parts;
-    let by_id = context.version >= 10;
+pub(crate) async fn answer(context: Context<Parts>, request: OffsetFetchRequest) -> OffsetFetchResponse {
+    let (coordination, view, _) = &context.parts;
     if awaits_lowering(view, &request) {
         let mut indexes = view.indexes();
         let lowered = indexes.wait_for(|_| !awaits_lowering(view, &request));
@@ -43,35 +45,50 @@ pub(crate) async fn answer(
             return failed(&context, &request, code);
         }
     }
-    let groups = match coordination.read().await {
-        Ok(groups) => groups,
-        Err(refusal) => return failed(&context, &request, group_code(refusal)),
-    };
-    for group in
-        request.groups.iter().map(|it| &it.group_id).chain((context.version < 8).then_some(&request.group_id))
-    {
-        context.session.commits.note_fetch(group, groups.latest_loss(group));
+    let older = (context.version < 8).then(|| {
+        let topic = |it: &OffsetFetchRequestTopic| OffsetFetchRequestTopics {
+            name: it.name.clone(),
+            partition_indexes: it.partition_indexes.clone(),
+            ..Default::default()
+        };
+        let topics = request.topics.as_ref().map(|all| all.iter().map(topic).collect());
+        OffsetFetchRequestGroup { group_id: request.group_id.clone(), topics, ..Default::default() }
+    });
+    let asked = older.as_ref().map_or(&request.groups[..], std::slice::from_ref);
+    match all_groups(&context, asked, request.require_stable).await {
+        Ok(mut groups) if older.is_some() => single(groups.remove(0)),
+        Ok(groups) => OffsetFetchResponse { groups, ..Default::default() },
+        Err(refusal) => failed(&context, &request, group_code(refusal)),
     }
-    if context.version >= 8 {
+}
+
+/// Reads a group again if it lacks an offset at first.
+async fn all_groups(
+    context: &Context<Parts>,
+    asked: &[OffsetFetchRequestGroup],
+    stable: bool,
+) -> Result<Vec<OffsetFetchResponseGroup>, Refusal> {
+    let (coordination, view, starts) = &context.parts;
+    let read = |groups: &Groups, asked: &OffsetFetchRequestGroup, starts: PartitionSet| {
+        context.session.commits.note_fetch(&asked.group_id, groups.latest_loss(&asked.group_id));
         let reading =
-            Reading { groups: &groups, stable: request.require_stable, caller: &context, coordination };
-        let answers = request.groups.into_iter().map(|asked| one_group(&reading, view, by_id, asked));
-        return OffsetFetchResponse { groups: answers.collect(), ..Default::default() };
-    }
-    let asked = OffsetFetchRequestGroup {
-        group_id: request.group_id,
-        topics: request.topics.map(|topics| {
-            let topics = topics.into_iter().map(|it| OffsetFetchRequestTopics {
-                name: it.name,
-                partition_indexes: it.partition_indexes,
-                ..Default::default()
-            });
-            topics.collect()
-        }),
-        ..Default::default()
+            Reading { groups, stable, caller: context, coordination, starts, absent: RefCell::default() };
+        (one_group(&reading, view, context.version >= 10, asked), reading.absent.into_inner())
     };
-    let reading = Reading { groups: &groups, stable: request.require_stable, caller: &context, coordination };
-    single(one_group(&reading, view, by_id, asked))
+    let first = {
+        let groups = coordination.read().await?;
+        Vec::from_iter(asked.iter().map(|it| read(&groups, it, PartitionSet::new())))
+    };
+    let mut answers = Vec::with_capacity(asked.len());
+    for (asked, (mut answer, absent)) in asked.iter().zip(first) {
+        if !absent.is_empty() {
+            let starts =
+                absent_offsets::resolve(context, (coordination, starts), &asked.group_id, absent).await?;
+            answer = read(&coordination.known(), asked, starts).0;
+        }
+        answers.push(answer);
+    }
+    Ok(answers)
 }
 
 /// Whether the request may ask for a topic whose offsets the coordinator has yet to correct, after a loss or a restore.
@@ -122,6 +139,10 @@ struct Reading<'a> {
     stable: bool,
     caller: &'a Caller,
     coordination: &'a Coordination,
+    /// The partitions whose starts the client gets although the group has never committed.
+    starts: PartitionSet,
+    /// The named partitions that exist, and have had no offset.
+    absent: RefCell<Vec<(TopicId, i32)>>,
 }
 
 impl Reading<'_> {
@@ -154,7 +175,7 @@ fn one_group(
     reading: &Reading<'_>,
     view: &View,
     by_id: bool,
-    asked: OffsetFetchRequestGroup,
+    asked: &OffsetFetchRequestGroup,
 ) -> OffsetFetchResponseGroup {
     if let Err(refusal) =
         reading.groups.check_fetch(&asked.group_id, asked.member_id.as_deref(), asked.member_epoch)
@@ -169,19 +190,23 @@ fn one_group(
             code => code,
         };
         let error_code = code.code();
-        return OffsetFetchResponseGroup { group_id: asked.group_id, error_code, ..Default::default() };
+        return OffsetFetchResponseGroup {
+            group_id: asked.group_id.clone(),
+            error_code,
+            ..Default::default()
+        };
     }
-    let mut topics: Vec<_> = match asked.topics {
+    let mut topics: Vec<_> = match &asked.topics {
         None => everything(reading, view, &asked.group_id),
         Some(topics) => {
-            topics.into_iter().map(|topic| named(reading, view, by_id, &asked.group_id, topic)).collect()
+            topics.iter().map(|topic| named(reading, view, by_id, &asked.group_id, topic)).collect()
         }
     };
     // As in Kafka, unknown topics come last.
     topics.sort_by_key(|it| {
         it.partitions.first().is_some_and(|it| it.error_code == ErrorCode::UnknownTopicId.code())
     });
-    OffsetFetchResponseGroup { group_id: asked.group_id, topics, ..Default::default() }
+    OffsetFetchResponseGroup { group_id: asked.group_id.clone(), topics, ..Default::default() }
 }
 
 /// Whether a deleted topic had this name or id.
@@ -213,7 +238,7 @@ fn named(
     view: &View,
     by_id: bool,
     group: &str,
-    topic: OffsetFetchRequestTopics,
+    topic: &OffsetFetchRequestTopics,
 ) -> OffsetFetchResponseTopics {
     // If this broker has not applied the latest metadata, it may know a topic only by its committed offsets. Without
     // them the consumer would restart from another offset.
@@ -231,11 +256,22 @@ fn named(
         false => view.topic(&topic.name).map(|it| it.id).or_else(|| committed().map(|(id, ..)| Uuid(id.0))),
     };
     let unknown = by_id && view.public_topic(PublicTopicId(topic.topic_id)).is_none();
-    let partitions = topic.partition_indexes.into_iter().map(|index| {
+    let partitions = topic.partition_indexes.iter().map(|&index| {
         let mut partition = match id.map(|id| TopicId(id.0)) {
             Some(id) => {
                 reading.note(group, id, index, true);
-                reading.partition(group, id, index, reading.groups.offset(group, id, index))
+                let committed = match reading.starts.contains(&(id, index)) {
+                    true => reading.groups.offset_of_members(group, id, index),
+                    false => reading.groups.offset(group, id, index),
+                };
+                let partition = reading.partition(group, id, index, committed);
+                if committed.is_none()
+                    && partition.error_code == 0
+                    && image.partition(Uuid(id.0), index).is_some()
+                {
+                    reading.absent.borrow_mut().push((id, index));
+                }
+                partition
             }
             None => found(index, None),
         };
@@ -244,7 +280,11 @@ fn named(
         }
         partition
     });
-    OffsetFetchResponseTopics { partitions: partitions.collect(), name: topic.name, topic_id: topic.topic_id }
+    OffsetFetchResponseTopics {
+        partitions: partitions.collect(),
+        name: topic.name.clone(),
+        topic_id: topic.topic_id,
+    }
 }
 
 fn found(partition_index: i32, committed: Option<&Committed>) -> OffsetFetchResponsePartitions {

@@ -68,6 +68,7 @@ pub(crate) fn start(context: Context<Parts>, request: FetchRequest) -> Started {
     if is_of_replica(&context, &request) && !context.session.access.has_rules() {
         return refuse(ErrorCode::ClusterAuthorizationFailed);
     }
+    note_listed(&context, &request);
     let quota = context.quota(QuotaKind::ConsumerByteRate);
     let over_quota = quota.as_ref().map_or(Duration::ZERO, Quota::wait);
     let opened = match request.session_epoch {
@@ -85,6 +86,19 @@ pub(crate) fn start(context: Context<Parts>, request: FetchRequest) -> Started {
     }
     let max_wait = Duration::from_millis(request.max_wait_ms.max(0) as u64);
     Started::Waiting(Box::pin(Fetch::new(&context, &request, (session, state), quota).run(max_wait)))
+}
+
+/// Notes the fetches from offsets that the client has listed before.
+fn note_listed(context: &Context<Parts>, request: &FetchRequest) {
+    let (partitions, client) = (&context.parts.0, context.client_key());
+    for topic in request.topics.iter().take_while(|_| partitions.listings.awaits_fetch(client)) {
+        let reference = topic_name(context, &topic.topic, topic.topic_id).reference();
+        for it in &topic.partitions {
+            if let Ok(replica) = partitions.find(&reference, it.partition) {
+                partitions.listings.note_fetch((replica.topic_id, replica.index), client, it.fetch_offset);
+            }
+        }
+    }
 }
 
 /// The partitions of a request that names them all, and a new session if it asks for one and `may_open`.

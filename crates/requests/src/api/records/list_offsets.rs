@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use milena_replica::OffsetQuery;
 use milena_replica_manager::partitions::{Partitions, TopicRef};
+use milena_server_common::clock;
 use milena_wire::ErrorCode;
 use milena_wire::list_offsets::{
     ListOffsetsPartition, ListOffsetsPartitionResponse, ListOffsetsRequest, ListOffsetsResponse,
@@ -80,6 +81,10 @@ async fn one(
                 code => code,
             }
         })?;
+    if found.offset >= 0 {
+        let place = (replica.topic_id, replica.index);
+        partitions.listings.note(place, caller.client_key(), found.offset, clock::monotonic_ms());
+    }
     Ok(ListOffsetsPartitionResponse {
         partition_index: asked.partition_index,
         timestamp: found.timestamp,

@@ -1,0 +1,263 @@
+# suite: positions, part groups, needs java, beside others, covers group coordinators monitoring
+"""Consumers with default settings pass no record in silence: docs/internals/positions.md."""
+
+import contextlib
+import shutil
+import signal
+import time
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+from confluent_kafka import Consumer, Producer, TopicPartition
+from confluent_kafka.admin import AdminClient, ConfigResource
+from harness import mirrors, wire
+from harness.broker import KIND, Broker
+from harness.cluster import Cluster
+from harness.mirrors import create, write
+from harness.monitoring import PATIENT, findings, milena, milena_json, scrape, tool, values, with_http
+from harness.plain_consumers import consuming
+from harness.waiting import LIMIT, until
+
+pytestmark = pytest.mark.skipif(KIND == "apache", reason="Apache Kafka's groups skip such records")
+
+CLIENTS = ["confluent-kafka", "confluent-kafka-848", "java", "java-848", "kafka-python", "aiokafka"]
+EAGER = {
+    "log.retention.check.interval.ms": "200",
+    "log.initial.task.delay.ms": "0",
+    "offsets.retention.check.interval.ms": "200",
+}
+all_clients = pytest.mark.parametrize(
+    "client", [CLIENTS[0], *(pytest.param(it, marks=pytest.mark.full) for it in CLIENTS[1:])]
+)
+
+
+@pytest.fixture(scope="module")
+def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Broker]:
+    with with_http(Broker(tmp_path_factory.mktemp("node"), EAGER)) as node:
+        yield node
+
+
+def wait_reading(node: Broker, topic: str, consumer, partition: int = 0) -> None:
+    until(lambda: write(node, topic, "probe", partition=partition, **{"linger.ms": 0}) or "probe" in consumer.values)
+
+
+def groups(node: Broker) -> dict[str, dict]:
+    return {it["group"]: it for it in milena_json(node, "group", "list")}
+
+
+def missed(node: Broker, group: str) -> list[str]:
+    events = milena_json(node, "cluster", "events", "--kind", "missed")["events"]
+    return [it["details"]["offsets"] for it in events if it["details"]["group"] == group]
+
+
+@all_clients
+def test_added_partitions_are_read_from_their_first_record(node: Broker, topic: str, client: str) -> None:
+    create(node, topic)
+    write(node, topic, "earlier")
+    refresh = "topic.metadata.refresh.interval.ms" if "confluent" in client else "metadata.max.age.ms"
+    with consuming(client, node.address, topic, f"{refresh}=2000") as running:
+        wait_reading(node, topic, running)
+        running.process.send_signal(signal.SIGSTOP)
+        tool(node, f"topic alter {topic} -p 2")
+        write(node, topic, "first", partition=1)
+        running.process.send_signal(signal.SIGCONT)
+        running.wait_read(["first"])
+        running.close()
+    mirrors.commit(node, f"{topic}-assigning", topic, 1)
+    tool(node, f"topic alter {topic} -p 3")
+    write(node, topic, "second", partition=2)
+    until(lambda: groups(node)[topic]["lag"] > 0)
+    with consuming(client, node.address, topic) as restarted:
+        restarted.wait_read(["second"])
+    assert "earlier" not in running.values + restarted.values
+    with wire.Peer(node.address) as peer:
+        (of_topic,) = peer.ask("OffsetFetch", 5, group_id=f"{topic}-assigning", topics=None)["topics"]
+    assert len(of_topic["partitions"]) == 1
+
+
+@all_clients
+def test_group_keeps_its_place_in_a_quiet_partition_when_it_is_killed(node: Broker, topic: str, client: str) -> None:
+    create(node, topic, 2)
+    write(node, topic, "earlier", partition=1)
+    settings = [
+        "auto.commit.interval.ms=600000",
+        *["session.timeout.ms=6000", "heartbeat.interval.ms=500"] * ("848" not in client),
+    ]
+    with consuming(client, node.address, topic, *settings) as first:
+        wait_reading(node, topic, first)
+    write(node, topic, "meanwhile", partition=1)
+    with consuming(client, node.address, topic) as second:
+        second.wait_read(["probe", "meanwhile"])
+    assert "earlier" not in second.values
+
+
+def test_twins_on_three_brokers_each_keep_their_own_start_and_tools_see_none(tmp_path: Path) -> None:
+    with Cluster(tmp_path, PATIENT) as cluster, contextlib.ExitStack() as stack:
+        node, resets = cluster.brokers[1], {"late": "latest", "early": "earliest"}
+        cluster.create("t", assignment=[[1], [2], [3]])
+        for partition in range(3):
+            write(node, "t", "earlier", partition=partition, **{"linger.ms": 0})
+
+        def join(group: str) -> Consumer:
+            settings = {"bootstrap.servers": cluster.bootstrap, "group.id": group, "enable.auto.commit": False}
+            consumer = Consumer(settings | {"auto.offset.reset": resets[group]})
+            consumer.subscribe(["t"])
+            return stack.enter_context(contextlib.closing(consumer))
+
+        def starts(group: str) -> list[int]:
+            with contextlib.closing(
+                Consumer({"bootstrap.servers": cluster.bootstrap, "group.id": group})
+            ) as next_member:
+                return [it.offset for it in next_member.committed([TopicPartition("t", it) for it in range(3)], LIMIT)]
+
+        members = [join("late")]
+        until(lambda: [it.poll(0) for it in members] and starts("late"), meets=lambda it: it == [1] * 3)
+        members.append(join("early"))
+        until(lambda: [it.poll(0) for it in members] and starts("early"), meets=lambda it: it == [0] * 3)
+        assert all(it.offset < 0 for member in members for it in member.committed(member.assignment(), LIMIT))
+        assert [cluster.committed(it, "t") for it in resets] == [-1, -1]
+
+
+def test_subscriber_reads_a_topic_that_is_created_later_from_its_start(node: Broker, topic: str) -> None:
+    with consuming("confluent-kafka-848", node.address, topic) as consumer:
+        until(lambda: groups(node).get(topic, {}).get("state") == "Stable")
+        consumer.process.send_signal(signal.SIGSTOP)
+        create(node, topic)
+        write(node, topic, "first")
+        consumer.process.send_signal(signal.SIGCONT)
+        consumer.wait_read(["first"])
+
+
+def expire(node: Broker, group: str, topic: str, at: int) -> None:
+    """This version of the request names its own retention."""
+    topics = [{"name": topic, "partitions": [{"partition_index": 0, "committed_offset": at}]}]
+    with wire.Peer(node.address) as peer:
+        peer.ask("OffsetCommit", 2, group_id=group, retention_time_ms=1, topics=topics)
+    until(lambda: group not in groups(node))
+
+
+@all_clients
+def test_expired_group_goes_on_where_it_was_unless_it_was_deleted(node: Broker, topic: str, client: str) -> None:
+    create(node, topic)
+    write(node, topic, "read", "unread")
+    for group in (topic, f"{topic}-deleted"):
+        expire(node, group, topic, 1)
+    tool(node, f"group delete {topic}-deleted")
+    assert mirrors.committed(node, f"{topic}-deleted", topic)[0] == -1
+    with consuming(client, node.address, topic) as consumer:
+        consumer.wait_read(["unread"])
+    assert consumer.values == ["unread"]
+
+
+def test_deleted_records_stay_in_the_lag_and_count_up_to_where_the_group_goes_on(node: Broker, topic: str) -> None:
+    create(node, topic)
+    write(node, topic, *range(100))
+    for group in (topic, f"{topic}-shell"):
+        mirrors.commit(node, group, topic, 10)
+    assert mirrors.delete_records(node, topic, 60) == 0
+
+    def count() -> list[float]:
+        return values(scrape([node]), "milena_consumergroup_missed_records_total", group=topic)
+
+    until(count, meets=lambda it: it == [50])
+    assert (
+        values(scrape([node]), "kafka_consumergroup_lag", consumergroup=topic) == [groups(node)[topic]["lag"]] == [90]
+    )
+    assert f"{topic} (50 records)" in findings(node, "missed-records")[0]["problem"]
+    with consuming("confluent-kafka", node.address, topic):
+        until(count, meets=lambda it: it == [90])
+    until(lambda: missed(node, topic), meets=lambda it: it == [f"{topic}-0 from 10 to {end}" for end in (60, 100)])
+    shell = milena(node, "consume", topic, "-g", f"{topic}-shell", "-e")
+    assert shell.stdout.split() == [str(it) for it in range(60, 100)] and "50 records" in shell.stderr
+
+
+@pytest.mark.full
+def test_retention_is_announced_before_it_overtakes_a_group(node: Broker, topic: str) -> None:
+    create(node, topic, retention_ms=3_600_000)
+    producer, now_ms = Producer({"bootstrap.servers": node.address}), int(time.time() * 1000)
+    for minutes in (40, 20):
+        producer.produce(topic, b"record", timestamp=now_ms - minutes * 60_000)
+    assert producer.flush(LIMIT) == 0
+    for group, at in ((topic, 0), (f"{topic}-safe", 1)):
+        mirrors.commit(node, group, topic, at)
+    (finding,) = until(lambda: findings(node, "retention-overtakes"))
+    assert topic in finding["problem"] and "-safe" not in finding["problem"]
+    (seconds,) = values(scrape([node]), "milena_consumergroup_seconds_until_loss", group=topic)
+    assert 900 < seconds < 1500
+    tool(node, f"topic delete {topic} --purge")
+
+
+@pytest.mark.filterwarnings("ignore:alter_configs has been deprecated")
+@pytest.mark.parametrize("setting", ["cleanup.policy=compact", "retention.ms=-1"])
+def test_omitted_setting_keeps_its_records_until_a_retention_is_named(node: Broker, topic: str, setting: str) -> None:
+    names = [topic, f"{topic}-witness"]
+    producer, admin = (kind({"bootstrap.servers": node.address}) for kind in (Producer, AdminClient))
+    for name in names:
+        tool(node, f"topic create {name} -p 1 -c {setting}")
+        for key in range(10):
+            producer.produce(name, b"value", str(key), timestamp=int(time.time() - 30 * 86_400) * 1000)
+    assert producer.flush(LIMIT) == 0
+    for answer in admin.alter_configs(
+        [ConfigResource("topic", it, {"segment.ms": "9000000"}) for it in names]
+    ).values():
+        answer.result(LIMIT)
+    assert mirrors.settings_of(node, topic, "cleanup.policy", "retention.ms") == {
+        "cleanup.policy": "delete",
+        "retention.ms": "604800000",
+    }
+    said = milena(node, "topic", "alter", names[1], "--set", "retention.ms=1000").stderr
+    assert "will delete up to 10 of the 10 records" in said
+    # Retention passes all topics, twice.
+    until(lambda: mirrors.offset(node, names[1], -2) == 10)
+    write(node, names[1], "later")
+    until(lambda: mirrors.offset(node, names[1], -2) == 11)
+    assert mirrors.offset(node, topic, -2) == 0
+    assert [it["fix"].split(";")[0] for it in findings(node, "omitted-setting")] == [
+        f"milena topic alter {topic} --set {setting}"
+    ]
+    assert milena(node, "topic", "alter", topic, "--set", setting).stderr.count("warning") == (
+        setting == "cleanup.policy=compact"
+    )
+    assert findings(node, "omitted-setting") == []
+
+
+@pytest.mark.full
+@pytest.mark.filterwarnings("ignore:alter_configs has been deprecated")
+def test_omitted_setting_keeps_nothing_beyond_the_time_for_an_undo(tmp_path: Path) -> None:
+    with Broker(tmp_path, EAGER | {"milena.undo.ms": "2000"}) as node:
+        producer, admin = (kind({"bootstrap.servers": node.address}) for kind in (Producer, AdminClient))
+        create(node, "t", retention_ms=-1)
+        producer.produce("t", b"value", timestamp=int(time.time() - 30 * 86_400) * 1000)
+        assert producer.flush(LIMIT) == 0
+        for answer in admin.alter_configs([ConfigResource("topic", "t", {"segment.ms": "9000000"})]).values():
+            answer.result(LIMIT)
+        until(lambda: mirrors.offset(node, "t", -2) == 1)
+        assert "milena.undo.ms is over" in node.log.read_text()
+
+
+@pytest.mark.full(unless="confluent-kafka")
+@pytest.mark.parametrize("count", [1, pytest.param(3, marks=pytest.mark.full)])
+@pytest.mark.parametrize("client", ["confluent-kafka", "java-848"])
+def test_running_consumer_notices_a_volume_that_was_put_back(tmp_path: Path, client: str, count: int) -> None:
+    with Cluster(tmp_path, PATIENT, count=count) as cluster, consuming(client, cluster.bootstrap, "t") as consumer:
+        node, brokers = cluster.brokers[1], cluster.brokers.values()
+        cluster.create("t", assignment=[list(cluster.brokers)])
+        wait_reading(node, "t", consumer)
+        cluster.stop()
+        # These files get new times, so nothing shows that they are copies.
+        copies = [shutil.copytree(it.data, it.directory / "copy", copy_function=shutil.copy) for it in brokers]
+        cluster.start()
+        write(node, "t", *(f"lost{it}" for it in range(10)))
+        consumer.wait_read(["lost9"])
+        consumer.process.send_signal(signal.SIGSTOP)
+        cluster.stop()
+        for broker, copy in zip(brokers, copies, strict=True):
+            shutil.rmtree(broker.data)
+            copy.rename(broker.data)
+        # Each second of a downtime counts as one epoch.
+        time.sleep(3)
+        cluster.start()
+        write(node, "t", *(new := [f"new{it}" for it in range(15)]))
+        consumer.process.send_signal(signal.SIGCONT)
+        consumer.wait_read(new)
