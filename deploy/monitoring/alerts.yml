@@ -168,7 +168,7 @@ groups:
           summary: "Group {{ $labels.group }} is ten minutes behind and does not catch up soon."
           action: "`milena group describe GROUP` shows partitions and members. Add consumers, or delete an unused group."
       - alert: MilenaRetentionOvertakesGroup
-        expr: min by (kafka_cluster, group) (milena_consumergroup_seconds_until_loss)
+        expr: min by (kafka_cluster, group) (milena_consumergroup_seconds_until_loss) < +Inf
         for: 1m
         labels: {severity: warning}
         annotations:

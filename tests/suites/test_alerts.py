@@ -74,6 +74,7 @@ def test_alert_gives_the_time_until_producers_are_refused(tmp_path):
         ("missed_records_total", "_x25 9x5", "MilenaGroupMissedRecords"),
         ("missed_records_total", "9x30", None),
         ("missed_records_total", "_x25 0x5", None),
+        ("seconds_until_loss", "+Inf " * 31, None),
         ("seconds_until_loss", "_x25 600x5", "MilenaRetentionOvertakesGroup"),
     ],
 )

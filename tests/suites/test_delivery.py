@@ -13,6 +13,7 @@ from harness import mirrors
 from harness.broker import CACHE, REPO, VENV
 from harness.cluster import MILENA
 from harness.jvm import CURRENT, libraries
+from harness.monitoring import milena
 from harness.plain_consumers import consuming
 from harness.programs import java
 from harness.waiting import until
@@ -35,9 +36,7 @@ def folder(tmp_path_factory):
     return tmp_path_factory.mktemp("delivery")
 
 
-@pytest.mark.parametrize("name", BLOCKS)
-def test_example(broker, folder, name):
-    language, code = BLOCKS[name]
+def run(broker, folder, name, code):
     file = folder / name
     file.write_text(code.replace("localhost:9092", broker.address))
     commands = {
@@ -47,10 +46,15 @@ def test_example(broker, folder, name):
     }
     path = f"{pathlib.Path(MILENA).parent}:{os.environ['PATH']}"
     environment = {**os.environ, "PATH": path, "MILENA_BOOTSTRAP_SERVERS": broker.address}
-    words = [str(word) for word in commands[language]]
-    done = subprocess.run(
+    words = [str(word) for word in commands[BLOCKS[name][0]]]
+    return subprocess.run(
         words, cwd=folder, env=environment, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=120
     )
+
+
+@pytest.mark.parametrize("name", BLOCKS)
+def test_example(broker, folder, name):
+    done = run(broker, folder, name, BLOCKS[name][1])
     assert done.returncode == 0, f"{name}: {done.stdout[-500:]}{done.stderr[-1500:]}"
     if name in LAST_WORDS:
         assert done.stdout.split()[-1] == LAST_WORDS[name], f"{name}: {done.stdout[-500:]}"
@@ -59,6 +63,59 @@ def test_example(broker, folder, name):
 def test_the_database_example_goes_on_where_it_was(broker, folder):
     """Run again it adds nothing: offset and result were kept together."""
     test_example(broker, folder, "exactly_once_database.py")
+
+
+DIE = "__import__('os')._exit(137)"
+# The worst moment of each example: the text before which it dies, and the statement that ends it.
+WORST_MOMENTS = {
+    "at_most_once.py": ('print("notify"', f"{DIE}; "),
+    "at_least_once.py": ("consumer.commit()", f"left == {ORDERS} or {DIE}; "),
+    "exactly_once.py": ("finished(producer.commit_transaction)", f"producer.flush(); {DIE}; "),
+    "Billing.java": ("producer.commitTransaction()", "producer.flush(); Runtime.getRuntime().halt(137); "),
+    "exactly_once_aiokafka.py": ("await producer.send_offsets", f"await producer.flush(); {DIE}; "),
+    "exactly_once_kafka_python.py": ("producer.commit_transaction()", f"producer.flush(); {DIE}; "),
+    "exactly_once_database.py": ('database.execute("insert or replace', f"{DIE}; "),
+}
+# Each example finds all orders at its start, and its successor does not wait long for the dead member.
+CHANGES = {
+    "range(10)": f"range({ORDERS - 1})",
+    "range(11, 21)": "()",
+    "left = 20": f"left = {ORDERS}",
+    '"enable.auto.commit": False': '"enable.auto.commit": False, "session.timeout.ms": 6000',
+    '"enable.auto.commit", false': '"enable.auto.commit", false, "session.timeout.ms", 6000',
+    "enable_auto_commit=False": "enable_auto_commit=False, session_timeout_ms=6000",
+}
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("name", WORST_MOMENTS)
+def test_example_keeps_its_promise_when_it_dies_at_the_worst_moment(broker, tmp_path, topic, name):
+    def invoices(*options):
+        return milena(
+            broker, "consume", f"{topic}-invoices", "--from-beginning", "-e", "-f", "%k\n", *options
+        ).stdout.split()
+
+    milena(broker, "topic", "create", f"{topic}-orders", f"{topic}-invoices", "-p", 3)
+    orders = [f"order-{it}" for it in range(1, ORDERS + 1)]
+    for number, key in enumerate(orders, 1):
+        milena(broker, "produce", f"{topic}-orders", "-k", key, "-v", number)
+    code = re.sub(r'"(orders|invoices|notifier|archive|billing[-\w]*)"', rf'"{topic}-\1"', BLOCKS[name][1])
+    for old, new in CHANGES.items():
+        code = code.replace(old, new)
+    moment, death = WORST_MOMENTS[name]
+    first = run(broker, tmp_path, name, code.replace(moment, death + moment))
+    second = run(broker, tmp_path, name, code)
+    assert (first.returncode, second.returncode) == (137, 0), first.stderr[-1000:] + second.stderr[-1000:]
+    worked = re.findall(r"order-\d+", second.stdout)
+    match name:
+        case "at_most_once.py":
+            assert len(set(worked)) == ORDERS - 1
+        case "at_least_once.py":
+            assert sorted(worked) == sorted(orders)
+        case "exactly_once_database.py":
+            assert second.stdout.split() == [LAST_WORDS[name]]
+        case _:
+            assert sorted(invoices("--read-committed")) == sorted(orders) and len(invoices()) > ORDERS
 
 
 @pytest.mark.parametrize(

@@ -1,4 +1,4 @@
-# suite: positions, part groups, needs java, beside others, covers group coordinators monitoring
+# suite: positions, part groups, needs java, needs kcat, beside others, covers group coordinators monitoring
 """Consumers with default settings pass no record in silence: docs/internals/positions.md."""
 
 import contextlib
@@ -14,6 +14,7 @@ from confluent_kafka.admin import AdminClient, ConfigResource
 from harness import mirrors, wire
 from harness.broker import KIND, Broker
 from harness.cluster import Cluster
+from harness.commands import run
 from harness.mirrors import create, write
 from harness.monitoring import PATIENT, findings, milena, milena_json, scrape, tool, values, with_http
 from harness.plain_consumers import consuming
@@ -129,6 +130,67 @@ def test_subscriber_reads_a_topic_that_is_created_later_from_its_start(node: Bro
         consumer.wait_read(["first"])
 
 
+@all_clients
+def test_running_and_stopped_groups_read_a_topic_that_is_created_again_from_its_start(
+    node: Broker, topic: str, client: str
+) -> None:
+    create(node, topic)
+    with consuming(client, node.address, topic, group=f"{topic}-stopped") as stopped:
+        wait_reading(node, topic, stopped)
+        stopped.close()
+    with consuming(client, node.address, topic) as running:
+        wait_reading(node, topic, running)
+        running.process.send_signal(signal.SIGSTOP)
+        end = mirrors.offset(node, topic)
+        tool(node, f"topic delete {topic}")
+        create(node, topic)
+        write(node, topic, *(new := [f"new{it}" for it in range(end + 10)]))
+        running.process.send_signal(signal.SIGCONT)
+        running.wait_read(new)
+    with consuming(client, node.address, topic, group=f"{topic}-stopped") as restarted:
+        restarted.wait_read(new)
+
+
+def test_another_reader_of_the_same_host_gives_a_paused_member_no_start(node: Broker, topic: str) -> None:
+    create(node, topic)
+    write(node, topic, "first", "second")
+    settings = {"bootstrap.servers": node.address, "group.id": topic, "auto.offset.reset": "earliest"}
+    with contextlib.closing(Consumer(settings)) as member:
+        member.subscribe([topic], on_assign=lambda _, assigned: (member.assign(assigned), member.pause(assigned)))
+        until(lambda: member.poll(0.1) or member.assignment())
+        run("kcat", "-C", "-e", "-b", node.address, "-t", topic, "-o", "end")
+    with consuming("confluent-kafka", node.address, topic, "auto.offset.reset=earliest") as restarted:
+        restarted.wait_read(["first", "second"])
+
+
+@pytest.mark.full
+def test_short_runs_of_an_overtaken_group_are_counted_and_a_purge_after_a_commit_is_not(
+    node: Broker, topic: str
+) -> None:
+    def jump(group: str) -> None:
+        settings = {"bootstrap.servers": node.address, "group.id": group, "enable.partition.eof": True}
+        with contextlib.closing(Consumer(settings)) as consumer:
+            consumer.subscribe([topic])
+            assert consumer.poll(LIMIT).error()
+
+    create(node, topic)
+    write(node, topic, *range(5))
+    jump(started := f"{topic}-started")
+    write(node, topic, *range(95))
+    for group, at in ((topic, 10), (f"{topic}-purged", 1)):
+        mirrors.commit(node, group, topic, at)
+    until(lambda: values(scrape([node]), "kafka_consumergroup_lag", consumergroup=f"{topic}-purged") == [99])
+    mirrors.commit(node, f"{topic}-purged", topic, 100)
+    assert mirrors.delete_records(node, topic, 50) == 0
+    for group in (topic, started, f"{topic}-new"):
+        jump(group)
+    until(
+        lambda: [missed(node, it)[-1:] for it in (topic, started)],
+        meets=lambda it: it == [[f"{topic}-0 from {at} to 100"] for at in (10, 5)],
+    )
+    assert missed(node, f"{topic}-purged") == missed(node, f"{topic}-new") == []
+
+
 def expire(node: Broker, group: str, topic: str, at: int) -> None:
     """This version of the request names its own retention."""
     topics = [{"name": topic, "partitions": [{"partition_index": 0, "committed_offset": at}]}]
@@ -206,19 +268,18 @@ def test_omitted_setting_keeps_its_records_until_a_retention_is_named(node: Brok
         "cleanup.policy": "delete",
         "retention.ms": "604800000",
     }
-    said = milena(node, "topic", "alter", names[1], "--set", "retention.ms=1000").stderr
+    said = milena(node, "topic", "alter", names[1], "--set", "retention.ms=86400000").stderr
     assert "will delete up to 10 of the 10 records" in said
     # Retention passes all topics, twice.
     until(lambda: mirrors.offset(node, names[1], -2) == 10)
-    write(node, names[1], "later")
+    producer.produce(names[1], b"later", timestamp=int(time.time() - 30 * 86_400) * 1000)
+    assert producer.flush(LIMIT) == 0
     until(lambda: mirrors.offset(node, names[1], -2) == 11)
     assert mirrors.offset(node, topic, -2) == 0
     assert [it["fix"].split(";")[0] for it in findings(node, "omitted-setting")] == [
         f"milena topic alter {topic} --set {setting}"
     ]
-    assert milena(node, "topic", "alter", topic, "--set", setting).stderr.count("warning") == (
-        setting == "cleanup.policy=compact"
-    )
+    assert "warning" not in milena(node, "topic", "alter", topic, "--set", setting).stderr
     assert findings(node, "omitted-setting") == []
 
 

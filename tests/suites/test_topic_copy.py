@@ -502,9 +502,10 @@ def test_a_restore_reaches_idle_producers_and_names_the_clients_to_restart(node:
     with contextlib.closing(Consumer(connect("alone", **{"group.id": "none", "enable.auto.commit": False}))) as alone:
         alone.assign([TopicPartition(topic, 0, EARLIEST)])
         assert alone.poll(LIMIT).value() == b"1"
-        told = run(node, f"topic restore {topic}")
+        assert '"alone" at 127.0.0.1' in run(node, f"topic restore {topic}", code=1)
+    told = run(node, f"topic restore {topic}")
     named = [it.split(" (")[0] for it in told.splitlines() if it.startswith("restart:")]
-    assert named == ['restart: consumer "alone" at 127.0.0.1', 'restart: producer "strict" at 127.0.0.1']
+    assert named == ['restart: producer "strict" at 127.0.0.1']
     send(idle, "idle", 3)
     for each in by_key(node, topic).values():
         assert each == [(each[0][0], it) for it in range(4)]

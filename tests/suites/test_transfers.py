@@ -287,15 +287,20 @@ def test_failback_refuses_users_that_only_the_old_site_has(tmp_path):
 
 
 @pytest.mark.full
-def test_failover_names_the_groups_whose_next_records_are_deleted(tmp_path):
+def test_failover_names_the_groups_whose_next_records_are_deleted_or_not_known(tmp_path):
     with Broker(tmp_path / "source") as source, Broker(tmp_path / "standby") as standby:
         mirrors.create(source, "t")
         mirrors.write(source, "t", *"abcd")
         mirrors.commit(source, "behind", "t", 1)
         mirrors.commit(source, "level", "t", 3)
         mirrors.delete_records(source, "t", 3)
+        mirrors.create(source, "wide", 2)
+        mirrors.commit(source, "partial", "wide", 0)
         mirror = Mirror(standby).create(source.address)
         mirror.wait(lambda it: (it["supervision"] or {}).get("offsets_age_seconds") is not None)
         until(lambda: mirrors.read(standby, "t"), meets=lambda it: it == [(3, "d")])
         said = mirror.run("failover").stderr
-        assert re.findall("group .*", said) == ["group behind skips the deleted offsets 1 to 2 of t-0"]
+        assert re.findall("group .*", said) == [
+            "group behind skips the deleted offsets 1 to 2 of t-0",
+            "group partial has no offset in wide-1, so auto.offset.reset decides there",
+        ]

@@ -4,11 +4,12 @@ use std::collections::BTreeMap;
 
 use milena_client::{Client, Error};
 use milena_config::tables;
+use milena_reports::{HostReport, ReportQuery};
 
 use crate::configs::{self, Change, Entry, Kind, Source};
 use crate::offsets::{self, at};
 use crate::topics::{self, TopicDescription};
-use crate::{TopicPartition, counted, live_brokers, log_dirs, some_of, time};
+use crate::{TopicPartition, counted, live_brokers, log_dirs, reports, some_of, time};
 
 /// The settings of a topic that delete records, with the names of their defaults.
 const SETTINGS: [(&str, &str); 3] = [
@@ -53,10 +54,17 @@ async fn losses(client: &Client, kind: Kind, name: &str, changes: &[Change]) -> 
         true => broker_settings(client).await?,
         false => Vec::new(),
     };
+    // Without the right to this report, or on another kind of broker, there are none.
+    let any = Vec::from_iter(live_brokers(client).into_iter().take(1));
+    let mut hosts = reports::ask::<HostReport>(client, &any, &ReportQuery::Host).await.into_values();
+    let omitted = hosts.find_map(Result::ok).unwrap_or_default().storage.omitted_settings;
     let mut losses = Vec::new();
     for (topic, entries) in topics.iter().zip(configs::describe(client, Kind::Topic, &names, false).await?) {
         let entries = entries?;
-        let [now, next] = [&[][..], changes].map(|it| limits(&entries, (kind, it), &defaults));
+        let kept = omitted.iter().filter(|it| it.0 == topic.name).filter_map(|it| it.1.split_once('='));
+        let kept = Vec::from_iter(kept.map(|(name, value)| Change::Set(name.to_owned(), value.to_owned())));
+        let [now, next] =
+            [(Kind::Topic, &kept[..]), (kind, changes)].map(|it| limits(&entries, it, &defaults));
         // The broker refuses a value that cannot be read.
         let Some((now, next)) = now.zip(next).filter(|(now, next)| now != next) else { continue };
         let (deleted, all) = count(client, topic, now, next).await?;

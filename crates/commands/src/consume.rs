@@ -187,7 +187,7 @@ impl ConsumeArgs {
         let (mut ends, mut lacks_offset) = (None, false);
         if self.exit_at_end {
             let (unread, without_offset) = self.unread(client, group, &committed).await?;
-            (ends, lacks_offset) = (Some(unread), !without_offset.is_subset(&spared));
+            (ends, lacks_offset) = (Some(unread), without_offset.iter().any(|it| !spared.contains_key(it)));
         }
         let options = GroupOptions { auto_commit: None, ..GroupOptions::new(group) };
         let reading = ConsumerOptions { keeps_what_is_left: true, ..self.consumer_options() };
@@ -212,9 +212,9 @@ impl ConsumeArgs {
         self.read(client, SharedSource { consumer, acknowledgement: Acknowledgement::Accept }, None).await
     }
 
-    /// In topics that the group has begun to read: the partitions that have records but no offset. A commit of their ends
-    /// would make the group's application skip records.
-    async fn without_offset(&self, client: &Client, committed: &GroupOffsets) -> Outcome<Partitions> {
+    /// In topics that the group has begun to read: the ends of the partitions that have records but no offset. A commit of
+    /// them would make the group's application skip records.
+    async fn without_offset(&self, client: &Client, committed: &GroupOffsets) -> Outcome<Ends> {
         let mut begun = self.topics.clone();
         begun.retain(|it| committed.keys().any(|known| known.topic == it.topic));
         if self.begin() != OffsetSpec::End || begun.is_empty() {
@@ -230,7 +230,7 @@ impl ConsumeArgs {
                 "hint: the group has no offset in {names}, so reading begins at the end there; add --from-beginning for all records"
             );
         }
-        Ok(spared.into_iter().map(|it| (it.topic, it.partition)).collect())
+        Ok(spared.iter().map(|it| ((it.topic.clone(), it.partition), ends[it])).collect())
     }
 
     /// Ends of the partitions in which the group has something left to read, and the partitions without a valid offset.

@@ -1,11 +1,11 @@
 //! The member of `milena consume --group`. A consumer's automatic commit would include records that were fetched but
 //! not printed.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use milena_admin::counted;
-use milena_client::{Consumer, Error, Fetched, TopicPartition};
+use milena_client::{Consumer, Error, Fetched, OffsetSpec, TopicPartition};
 use milena_tool_common::output::complain;
 use milena_tool_common::record::reading::Source;
 use milena_wire::ErrorCode;
@@ -23,8 +23,8 @@ pub(crate) struct GroupSource {
     consumer: Consumer,
     /// Records from here on may be fetched, but are not printed.
     ends: Offsets,
-    /// These partitions get no offset until they give a record.
-    spared: BTreeSet<TopicPartition>,
+    /// These partitions get no offset until they give a record. Each has its end.
+    spared: Offsets,
     /// The generation that `unprinted` and `committed` belong to.
     generation: Option<i32>,
     /// The first offset that is not printed yet.
@@ -34,7 +34,7 @@ pub(crate) struct GroupSource {
 
 impl GroupSource {
     /// `consumer` must not commit by itself.
-    pub(crate) fn new(consumer: Consumer, ends: Offsets, spared: BTreeSet<TopicPartition>) -> Self {
+    pub(crate) fn new(consumer: Consumer, ends: Offsets, spared: Offsets) -> Self {
         Self {
             consumer,
             ends,
@@ -65,7 +65,9 @@ impl GroupSource {
             self.spared.remove(&partition);
             self.unprinted.entry(partition).or_insert(first.0);
         }
-        for (partition, position) in self.positions().into_iter().filter(|it| !self.spared.contains(&it.0)) {
+        for (partition, position) in
+            self.positions().into_iter().filter(|it| !self.spared.contains_key(&it.0))
+        {
             self.unprinted.entry(partition).or_insert(position);
         }
     }
@@ -86,6 +88,15 @@ impl Source for GroupSource {
             && error.code().is_none_or(|it| !REBALANCING.contains(&it))
         {
             return Err(error);
+        }
+        // The brokers would store an end that a member asks for as the group's start.
+        if self.generation.is_none() && !self.spared.is_empty() {
+            self.consumer.join().await?;
+            for partition in self.consumer.assignment() {
+                if let Some(end) = self.spared.get(&partition) {
+                    self.consumer.seek(&partition, OffsetSpec::At(*end))?;
+                }
+            }
         }
         let fetched = self.consumer.poll(timeout).await?;
         for ((topic, index), offsets) in self.consumer.take_missed() {

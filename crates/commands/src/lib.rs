@@ -24,6 +24,7 @@ pub mod restore;
 pub mod schema;
 mod search;
 pub mod security;
+mod skips;
 mod take_over;
 pub mod tier;
 pub mod top;

@@ -14,7 +14,7 @@ use milena_tool_common::output::{self, Format, Table, complain, printable};
 
 use crate::copy::log::Log;
 use crate::each::Each;
-use crate::{deleted, merge};
+use crate::{deleted, merge, skips};
 
 const NOT_UPLOADED: &str = "any records from END on, which were not uploaded";
 
@@ -95,7 +95,13 @@ impl RestoreClusterArgs {
             open_to_everybody: self.open_to_everybody,
             ..self.backup.options()?
         };
-        self.common.run(TierRequest::RestoreWith(options)).await
+        let client = self.common.connection.open().await?;
+        let restored = tiers::restore(&client, TierRequest::RestoreWith(options)).await?;
+        output::print(self.common.format, &restored, tables)?;
+        if !self.dry_run {
+            skips::warn(&client, restored.partitions.iter().map(|it| &*it.topic).collect()).await;
+        }
+        Ok(())
     }
 }
 
@@ -230,12 +236,6 @@ async fn offsets_in(topic: &Log) -> Option<i64> {
     let all = Vec::from_iter((0..topic.partitions).map(|it| TopicPartition::new(&topic.name, it)));
     let sum = async |time| Some(offsets::all_at(&topic.client, &all, time).await.ok()?.values().sum::<i64>());
     Some(sum(offsets::at::LATEST).await? - sum(offsets::at::EARLIEST).await?)
-}
-
-impl CommonArgs {
-    async fn run(self, request: TierRequest) -> Outcome {
-        output::print(self.format, &tiers::restore(&self.connection.open().await?, request).await?, tables)
-    }
 }
 
 /// What a restore from the store gives.

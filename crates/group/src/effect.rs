@@ -49,6 +49,8 @@ pub enum GroupChange {
     TopicsNotCreated(String),
     /// This member of a streams group has asked all instances to shut down.
     ShutdownRequested(String),
+    /// Its members are removed, because this topic was created again.
+    TopicCreatedAgain(String),
     /// Its expired offsets, given as text, have made room for those of other groups.
     Forgotten(String),
 }

@@ -14,6 +14,8 @@ const LIFE_MS: i64 = 5 * 60_000;
 const MOST_OF_CLIENT: usize = 32;
 /// Of all; further ones are not noted.
 const MOST_LISTINGS: usize = 200_000;
+/// A listing within this time follows from a refused fetch.
+const RESET_MS: i64 = 10_000;
 const SLOTS: usize = 256;
 
 /// A client id and an address.
@@ -38,6 +40,23 @@ pub struct Listing {
     /// By the monotonic clock.
     pub at_ms: i64,
     pub is_fetched: bool,
+    /// The offset from which the client could not fetch just before.
+    pub refused: Option<i64>,
+    /// See [`software_key`].
+    pub software: u32,
+    /// Of the client's connection.
+    pub port: u16,
+}
+
+impl Listing {
+    pub fn new(offset: i64, at_ms: i64, software: &str, port: u16) -> Self {
+        Self { offset, at_ms, is_fetched: false, refused: None, software: software_key(software), port }
+    }
+}
+
+/// Stands for the name of a client's library.
+pub fn software_key(name: &str) -> u32 {
+    BuildHasherDefault::<DefaultHasher>::new().hash_one(name) as u32
 }
 
 /// See the module.
@@ -51,6 +70,8 @@ pub struct Listings {
 struct Noted {
     by_reader: BTreeMap<(Uuid, i32, ClientKey), Vec<Listing>>,
     count: usize,
+    /// The offset and the time of each reader's last fetch that was out of range.
+    refusals: BTreeMap<(Uuid, i32, ClientKey), (i64, i64)>,
 }
 
 impl Default for Listings {
@@ -60,8 +81,8 @@ impl Default for Listings {
 }
 
 impl Listings {
-    pub fn note(&self, (topic, index): (Uuid, i32), client: ClientKey, offset: i64, at_ms: i64) {
-        let Noted { by_reader, count } = &mut *self.noted.lock().unwrap();
+    pub fn note(&self, (topic, index): (Uuid, i32), client: ClientKey, listing: Listing) {
+        let Noted { by_reader, count, refusals } = &mut *self.noted.lock().unwrap();
         if *count >= MOST_LISTINGS {
             return;
         }
@@ -71,9 +92,18 @@ impl Listings {
             self.slot(client).fetch_sub(u32::from(!oldest.is_fetched), Ordering::Relaxed);
             *count -= 1;
         }
-        listings.push(Listing { offset, at_ms, is_fetched: false });
+        let refusal =
+            refusals.get(&(topic, index, client)).filter(|(_, at_ms)| listing.at_ms - at_ms <= RESET_MS);
+        listings.push(Listing { refused: refusal.map(|it| it.0), ..listing });
         self.slot(client).fetch_add(1, Ordering::Relaxed);
         *count += 1;
+    }
+
+    pub fn note_refusal(&self, (topic, index): (Uuid, i32), client: ClientKey, offset: i64, at_ms: i64) {
+        let refusals = &mut self.noted.lock().unwrap().refusals;
+        if refusals.len() < MOST_LISTINGS {
+            refusals.insert((topic, index, client), (offset, at_ms));
+        }
     }
 
     /// Whether the client's fetches must be noted.
@@ -98,7 +128,8 @@ impl Listings {
     }
 
     pub(crate) fn expire(&self, now_ms: i64) {
-        let Noted { by_reader, count } = &mut *self.noted.lock().unwrap();
+        let Noted { by_reader, count, refusals } = &mut *self.noted.lock().unwrap();
+        refusals.retain(|_, (_, at_ms)| now_ms - *at_ms <= RESET_MS);
         by_reader.retain(|(.., client), listings| {
             for it in listings.extract_if(.., |it| now_ms - it.at_ms > LIFE_MS) {
                 self.slot(*client).fetch_sub(u32::from(!it.is_fetched), Ordering::Relaxed);
@@ -121,16 +152,17 @@ mod tests {
     fn fetched_listing_outlasts_those_of_a_monitor_until_it_is_old() {
         let (listings, place) = (Listings::default(), (Uuid([1; 16]), 0));
         let client = ClientKey::new("app", "::ffff:10.0.0.1".parse().unwrap());
-        listings.note(place, client, 7, 0);
+        listings.note_refusal(place, client, 2, 0);
+        listings.note(place, client, Listing::new(7, 0, "", 1));
         listings.note_fetch(place, client, 8);
         assert!(listings.awaits_fetch(client));
         listings.note_fetch(place, client, 7);
         assert!(!listings.awaits_fetch(client));
-        (0..100).for_each(|it| listings.note(place, client, it, 1));
+        (0..100).for_each(|it| listings.note(place, client, Listing::new(it, 1, "", 1)));
         let kept = listings.of(place, ClientKey::of_member("app", "/10.0.0.1"));
         assert_eq!(
             (kept.len(), kept[0]),
-            (MOST_OF_CLIENT, Listing { offset: 7, at_ms: 0, is_fetched: true })
+            (MOST_OF_CLIENT, Listing { is_fetched: true, refused: Some(2), ..Listing::new(7, 0, "", 1) })
         );
         listings.expire(LIFE_MS + 2);
         assert_eq!((listings.of(place, None), listings.awaits_fetch(client)), (Vec::new(), false));

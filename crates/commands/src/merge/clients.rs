@@ -1,17 +1,21 @@
 //! The clients of a namesake: finds its groups, and names the clients that must restart.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use milena_admin::failure::{Failure, Outcome};
 use milena_admin::{group_offsets, groups, some_of};
 use milena_reports::merge::{CLIENT_ID, ClientRole, MergeRequest, NamesakeClient};
 use milena_tool_common::output::{complain, printable};
 use milena_wire::ErrorCode;
+use tokio::time::{Instant, sleep};
 
 use super::Pair;
 
 /// How the ids of clients begin that notice another topic by themselves.
 const OWN_CLIENTS: [&str; 3] = [CLIENT_ID, "milena-mirror", "milena-console"];
+/// A broker keeps the connection of a consumer that has closed until its last fetch ends.
+const CLOSING_TIME: Duration = Duration::from_secs(2);
 const JAVA: &str = "apache-kafka-java";
 const FRANZ_GO: &str = "kgo";
 
@@ -30,6 +34,16 @@ impl Clients {
     /// # Errors
     /// If a consumer is connected that is no member of a group. Nothing can move its positions to the restored topic.
     pub async fn look(&mut self, pair: &Pair) -> Outcome {
+        let deadline = Instant::now() + CLOSING_TIME;
+        loop {
+            match self.look_once(pair).await {
+                Err(_) if Instant::now() < deadline => sleep(CLOSING_TIME / 10).await,
+                outcome => return outcome,
+            }
+        }
+    }
+
+    async fn look_once(&mut self, pair: &Pair) -> Outcome {
         let connected =
             pair.ask_all::<Vec<NamesakeClient>>(MergeRequest::Clients).await?.into_iter().flatten();
         let connected =

@@ -5,11 +5,8 @@ use std::time::Duration;
 
 use clap::Args;
 use milena_admin::failure::{Failure, Outcome};
-use milena_admin::group_offsets::OffsetKind;
 use milena_admin::mirrors::{self, MirrorLag};
-use milena_admin::offsets::{self, at};
-use milena_admin::{counted, groups, share_offsets, some_of, undo};
-use milena_client::Client;
+use milena_admin::{counted, some_of, undo};
 use milena_reports::mirrors::{MirrorChange, MirrorStatus, PartitionProgress, TopicStatus};
 use milena_tool_common::output::Align::{Left, Right};
 use milena_tool_common::output::{self, Format, Table, complain, printable, say};
@@ -18,9 +15,7 @@ use serde::Serialize;
 use super::Selection;
 use super::promote::{until_promoted, warn_of_left_out};
 use super::status::lag_cells;
-
-/// Longest that the search for deleted input delays the end of the command.
-const SEARCH_TIMEOUT: Duration = Duration::from_secs(5);
+use crate::skips;
 
 /// Arguments of `milena mirror failover`.
 #[derive(Debug, Args)]
@@ -116,10 +111,7 @@ impl FailoverArgs {
         }
         output::print(self.format, &failover, tables)?;
         waited?;
-        let search = warn_of_deleted_input(&client, failover.topics.iter().map(|it| it.name).collect());
-        if !matches!(tokio::time::timeout(SEARCH_TIMEOUT, search).await, Ok(Ok(()))) {
-            complain!("warning: not all groups could be checked for offsets below the log start offset");
-        }
+        skips::warn(&client, failover.topics.iter().map(|it| it.name).collect()).await;
         let kept = undo::topics_in_brief(&client).await.unwrap_or_default().topics;
         if !kept.is_empty() {
             let names = some_of(BTreeSet::from_iter(kept.iter().map(|it| &it.name)));
@@ -227,25 +219,6 @@ impl Span {
             None => format!("the last transactions of {topic}-{partition}, up to offset {last_offset}"),
         }
     }
-}
-
-/// A copy on a full disk follows the source's deletions before the offsets of groups have passed them.
-async fn warn_of_deleted_input(client: &Client, topics: BTreeSet<&str>) -> Outcome {
-    let shares = share_offsets::groups(client).await?;
-    for group in groups::list(client, &[], &[]).await?.into_iter().map(|it| it.id) {
-        let kind = if shares.contains(&group) { OffsetKind::ShareStart } else { OffsetKind::Committed };
-        let next = kind.read(client, &group).await?;
-        let partitions = Vec::from_iter(next.keys().filter(|it| topics.contains(&*it.topic)).cloned());
-        for (partition, start) in offsets::all_at(client, &partitions, at::EARLIEST).await? {
-            if let Some(first) = next[&partition].filter(|it| (0..start).contains(it)) {
-                let (group, last) = (printable(&group), start - 1);
-                complain!(
-                    "warning: group {group} skips the deleted offsets {first} to {last} of {partition}"
-                );
-            }
-        }
-    }
-    Ok(())
 }
 
 fn aborted(topic: &TopicStatus) -> impl Iterator<Item = Aborted> {

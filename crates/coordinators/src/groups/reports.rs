@@ -35,6 +35,13 @@ pub(super) fn report(group: &str, change: &GroupChange) {
             let cause = "a member has failed and asked for it";
             warn!(event = "group", group, member_id, cause, "streams application shuts down");
         }
+        GroupChange::TopicCreatedAgain(topic) => {
+            let cause = "a topic that they read was created again";
+            info!(
+                event = "group",
+                group, topic, cause, "members removed, so that they fetch their offsets again"
+            );
+        }
         GroupChange::Forgotten(offsets) => {
             let cause = "the offsets of newer expired groups need their room";
             warn!(event = "group", group, offsets, cause, "offsets of an expired group are forgotten");

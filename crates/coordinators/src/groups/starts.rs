@@ -13,7 +13,7 @@ use milena_levels::Level;
 use milena_peer::Peers;
 use milena_peer::listings::{self, FindRequest, FindResponse, Found};
 use milena_quorum::Proposer;
-use milena_replica_manager::listings::ClientKey;
+use milena_replica_manager::listings::{ClientKey, software_key};
 use milena_replica_manager::partitions::Partitions;
 use milena_server_common::{clock, task};
 use milena_wire::Uuid;
@@ -83,20 +83,16 @@ impl Starts {
         self.settle(places.iter().filter_map(reader_of).collect(), true).await
     }
 
-    /// Follows a member that is about to be told that it has no offset in these partitions.
-    pub async fn follow(
-        &self,
-        group: &str,
-        (client_id, client_host): (&str, &str),
-        places: &[(TopicId, i32)],
-    ) {
+    /// Follows a member that is about to be told that it has no offset in these partitions. `client` is its client id,
+    /// address and software.
+    pub async fn follow(&self, group: &str, client: [&str; 3], places: &[(TopicId, i32)]) {
         if self.partitions.view().image().level() < Level::DURABLE {
             return;
         }
-        let (client_id, client_host) = (Arc::<str>::from(client_id), Arc::<str>::from(client_host));
+        let client = client.map(Arc::<str>::from);
         let readers = Vec::from_iter(places.iter().map(|&(topic_id, partition)| {
-            let (client_id, client_host) = (Arc::clone(&client_id), Arc::clone(&client_host));
-            Reader { topic_id, partition, client_id, client_host }
+            let [client_id, client_host, software] = client.clone();
+            Reader { topic_id, partition, client_id, client_host, software }
         }));
         let topics = BTreeSet::from_iter(places.iter().map(|it| it.0)).into_iter();
         let known =
@@ -146,6 +142,7 @@ impl Starts {
             let listings = Vec::from_iter(found.listings.iter().map(|it| Listing {
                 offset: it.offset,
                 at_ms: answered_ms.saturating_sub(it.age_ms),
+                port: it.port,
                 is_fetched: it.is_fetched,
             }));
             let (topic_id, partition, view) = (reader.topic_id, reader.partition, self.partitions.view());
@@ -187,6 +184,7 @@ impl Starts {
                 partition,
                 client_id: "".into(),
                 client_host: "".into(),
+                software: "".into(),
             };
             let readers = Vec::from_iter(NonCommitters::partitions(&groups).into_iter().map(reader));
             let found = self.ask_leaders(&readers).await.into_iter();
@@ -223,6 +221,7 @@ impl Starts {
                 partition: it.partition,
                 client_id: it.client_id.to_string(),
                 client_host: it.client_host.to_string(),
+                software: it.software.to_string(),
             });
             let request = FindRequest { readers: named.collect() };
             let response = match self.peers.as_ref().filter(|_| leader != self.coordination.raft.node_id()) {
@@ -258,10 +257,12 @@ pub async fn find_listings(partitions: Arc<Partitions>, request: FindRequest) ->
             let offsets = partitions.get(place.0, place.1)?.checkpointed()?;
             let client = ClientKey::of_member(&it.client_id, &it.client_host);
             let listed = client.into_iter().flat_map(|it| partitions.listings.of(place, Some(it)));
+            let listed = listed.filter(|listing| listing.software == software_key(&it.software));
             let age_ms = |at_ms: i64| (clock::monotonic_ms() - at_ms).max(0) as u64;
             let listings = listed.map(|it| listings::Listing {
                 offset: it.offset,
                 age_ms: age_ms(it.at_ms),
+                port: it.port.into(),
                 is_fetched: it.is_fetched,
             });
             Some(Found {

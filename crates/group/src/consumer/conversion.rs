@@ -38,8 +38,10 @@ impl Step<'_> {
         let id = &heartbeat.group;
         match heartbeat.member_epoch {
             JOIN_EPOCH => {}
-            // The group has become classic after it removed this member. GROUP_ID_NOT_FOUND would end the client.
-            1.. if self.groups.contains(id) => return Err(Refusal::UnknownMemberId.into()),
+            // The group has become classic or expired after it removed this member. GROUP_ID_NOT_FOUND would end the client.
+            1.. if self.groups.contains(id) || self.groups.expired.contains(id) => {
+                return Err(Refusal::UnknownMemberId.into());
+            }
             _ => return Err(Refusal::GroupIdNotFound.because("there is no consumer group with this id")),
         }
         let (classic, revision) = (classic.find(self, id), self.groups.revision(id));

@@ -67,6 +67,9 @@ impl Coordinator {
         while let Some(timer) = step.term.timers.pop(now.monotonic_ms) {
             step.on_timer(live, epochs, expiry, timer);
         }
+        while let Some(event) = step.term.added.next_removal().or_else(|| epochs.resumed.pop_front()) {
+            step.on_event(live, epochs, commits, event);
+        }
         // Queued commits go into the log before the proposals of this step. Otherwise a member that commits and then
         // leaves would be fenced.
         if !commits.is_empty() && step.effects[before..].iter().any(Effect::is_proposal) {

@@ -119,7 +119,7 @@ impl Groups {
             Kind::ReplaceTopic(it) => self.replace_topic(index, it, changes),
             Kind::StoreStarts(it) => self.store_starts(it, changes),
             Kind::DropStarts(it) => self.drop_starts(&it.group, changes),
-            Kind::AddPartitions(it) => self.add_partitions(it, changes),
+            Kind::AddPartitions(it) => self.add_partitions(index, it, changes),
             Kind::ReviveOffsets(it) => self.revive_offsets(it, changes),
             Kind::ReleaseCopies(it) => self.release_copies(it, changes),
             Kind::FormShareQuorum(it) => self.form_share_quorum(it, changes),

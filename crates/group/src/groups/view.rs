@@ -41,6 +41,17 @@ impl<'a> GroupView<'a> {
         self.entry.membership.len()
     }
 
+    /// As [`Self::offsets`], and the starts of a group without commits.
+    pub fn positions(self) -> impl Iterator<Item = (TopicId, i32, &'a Committed)> {
+        let topics = self.entry.offsets.iter();
+        topics.flat_map(|(id, topic)| topic.partitions.iter().map(|(partition, it)| (*id, *partition, it)))
+    }
+
+    /// Whether it has committed any of its offsets.
+    pub fn has_commits(self) -> bool {
+        self.entry.has_commits()
+    }
+
     /// The client id and address of each member.
     pub fn clients(self) -> Vec<(&'a str, &'a str)> {
         self.entry.membership.clients().collect()
@@ -53,7 +64,6 @@ impl<'a> GroupView<'a> {
 
     /// Its offsets, topic by topic, partitions ascending.
     pub fn offsets(self) -> impl Iterator<Item = (TopicId, i32, &'a Committed)> {
-        let topics = self.entry.offsets.iter().take(if self.entry.has_commits() { usize::MAX } else { 0 });
-        topics.flat_map(|(id, topic)| topic.partitions.iter().map(|(partition, it)| (*id, *partition, it)))
+        self.positions().take(if self.has_commits() { usize::MAX } else { 0 })
     }
 }

@@ -1,5 +1,6 @@
 //! Lets groups read new partitions from their first record: those that are added to a topic which a group reads or has
-//! read, and those of a new topic to which its members subscribe.
+//! read, and those of a new topic to which its members subscribe, or whose deleted namesake it has read. Members keep
+//! their positions by a topic's name, so they are removed in the last case.
 //!
 //! The state has the number of partitions of each topic. The coordinator compares it with the metadata, gives the groups
 //! their starts a few at a time, and then stores the new number. So the next coordinator finishes what this one has begun.
@@ -7,13 +8,17 @@
 use milena_state_machine::Changes;
 use prost::Message;
 
+use crate::classic::messages::Leave;
 use crate::coordinator::step::{ProposalOwner, Step};
 use crate::coordinator::timers::{Deadline, Timer};
+use crate::effect::{Effect, GroupChange};
+use crate::event::{Event, RequestId};
 use crate::groups::records::PARTITION_COUNT;
 use crate::groups::{Answer, Groups, StoredGroup};
 use crate::stored::command::Kind;
 use crate::stored::{self, NewPartitions};
 use crate::topic::TopicId;
+use crate::{GroupState, GroupType};
 
 /// Has a number once all topics that the cluster had at the time have one. Any other topic is new.
 const ALL_TOPICS: TopicId = TopicId([0; 16]);
@@ -41,6 +46,18 @@ pub(crate) struct AddedPartitions {
     /// Whether the topics may have changed since the last look.
     is_due: bool,
     next_look_ms: u64,
+    /// The removals of members that the coordinator has yet to begin, and the number of all.
+    removals: Vec<Leave>,
+    removed: u64,
+}
+
+impl AddedPartitions {
+    /// No client waits for these requests. Their ids count down, and those of clients up.
+    pub fn next_removal(&mut self) -> Option<Event> {
+        let leave = self.removals.pop()?;
+        self.removed += 1;
+        Some(Event::Leave(RequestId(u64::MAX - self.removed), leave))
+    }
 }
 
 impl Step<'_> {
@@ -80,6 +97,13 @@ impl Step<'_> {
         added.after = last;
         if groups.is_empty() && !is_last {
             return self.schedule_added_partitions(now + 1);
+        }
+        for (group, entry) in groups.iter().filter_map(|it| Some((it, self.groups.entries.get(it)?))) {
+            if let Some(topic) = entry.stale_topic(&added.topics) {
+                added.removals.push(entry.removal(group));
+                self.effects
+                    .push(Effect::Report(group.clone(), GroupChange::TopicCreatedAgain(topic.to_owned())));
+            }
         }
         let topics = if is_last { std::mem::take(&mut added.topics) } else { added.topics.clone() };
         added.is_proposing = true;
@@ -145,6 +169,7 @@ impl Groups {
 
     pub(crate) fn add_partitions(
         &mut self,
+        index: u64,
         command: &stored::AddPartitions,
         changes: &mut Changes,
     ) -> Answer {
@@ -155,7 +180,13 @@ impl Groups {
                 // They expire with the group's other offsets.
                 let others = entry.offsets.get(&new.id()).into_iter().flat_map(|it| it.partitions.values());
                 let time_ms = others.map(|it| it.commit_time_ms).max().unwrap_or(entry.membership.time_ms());
+                let is_again = entry.has_namesake(new);
                 for partition in new.first..new.count {
+                    // A removed member may commit its former position like a tool.
+                    if is_again && entry.committed(new.id(), partition).is_none() {
+                        let lost = stored::LostPositions { index, had_members: true, ..Default::default() };
+                        entry.set_lost(group, (new.id(), partition), Some(lost), changes);
+                    }
                     entry.put_start(group, (new.id(), &new.topic, partition), (0, time_ms), changes);
                 }
             }
@@ -198,9 +229,29 @@ impl StoredGroup {
             return Vec::new();
         }
         let subscription = self.known_subscription();
-        let has_read = |it: &NewPartitions| it.first > 0 && self.offsets.get(&it.id()).is_some();
+        let has_read = |it: &NewPartitions| {
+            (it.first > 0 && self.offsets.get(&it.id()).is_some()) || self.has_namesake(it)
+        };
         let new = topics.iter().filter(|it| it.first < it.count);
         new.filter(|it| has_read(it) || subscription.includes(it.id(), &it.topic)).collect()
+    }
+
+    /// Whether the topic is new, and the group has offsets in an earlier one of its name.
+    fn has_namesake(&self, new: &NewPartitions) -> bool {
+        new.first == 0 && self.offsets.iter().any(|(id, it)| it.name == new.topic && *id != new.id())
+    }
+
+    /// A new topic in which members may go on at their positions in an earlier one. Kafka Streams ends without its
+    /// input, and the members of a classic group that is not stable are about to fetch their offsets.
+    fn stale_topic<'a>(&self, topics: &'a [NewPartitions]) -> Option<&'a str> {
+        let keep_positions = match self.membership.group_type() {
+            GroupType::Classic => self.membership.state() == GroupState::Stable,
+            GroupType::Consumer => !self.membership.is_empty(),
+            GroupType::Share | GroupType::Streams => false,
+        };
+        let mut new = topics.iter().filter(|it| keep_positions && it.count > 0 && self.has_namesake(it));
+        new.find(|it| self.offsets.iter().any(|(id, old)| old.name == it.topic && self.reads(*id, &old.name)))
+            .map(|it| &*it.topic)
     }
 }
 

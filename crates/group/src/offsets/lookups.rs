@@ -1,7 +1,7 @@
 //! Finds out where a member begins after it was told that its group has no offset.
 //!
 //! It asks the partition's leader for an offset, as its `auto.offset.reset` says, and fetches from there. The leader knows
-//! only its client id and address. Members of other groups may have the same, and are its *twins*. They are let in one
+//! only its client id, address and software. Members of other groups may have the same, and are its *twins*. They are let in one
 //! after the other. Those that still begin together all get the lowest of their offsets: a repeat is better than a gap.
 
 use std::collections::BTreeMap;
@@ -16,6 +16,8 @@ const PAUSES_MS: (u64, u64) = (10, 5_000);
 const TWIN_WAIT_MS: u64 = 300;
 /// How long a lower offset that the client has listed may still become its start.
 const LOWER_WAIT_MS: u64 = 3_000;
+/// A member lists its offset at once. A later listing may be that of another program, unless the client id names the group.
+const LISTING_MS: u64 = 5_000;
 /// A member that has not fetched by then gets no start.
 const LIFE_MS: u64 = 5 * 60_000;
 const MOST_LOOKUPS: usize = 100_000;
@@ -28,6 +30,8 @@ pub struct Reader {
     pub client_id: Arc<str>,
     /// Its address, with a leading slash.
     pub client_host: Arc<str>,
+    /// The name of its library; empty if it tells none.
+    pub software: Arc<str>,
 }
 
 /// An offset that the leader has given a reader.
@@ -38,6 +42,8 @@ pub struct Listing {
     pub at_ms: u64,
     /// Whether the reader has fetched from there.
     pub is_fetched: bool,
+    /// The port of the connection that has asked.
+    pub port: u32,
 }
 
 /// Where a group has begun in a partition.
@@ -109,19 +115,23 @@ impl Lookups {
     /// owner waits.
     pub fn began(&self, reader: &Reader, listings: &[Listing], now_ms: u64, is_urgent: bool) -> Vec<Began> {
         let Some(Twins { groups, .. }) = self.by_reader.get(reader) else { return Vec::new() };
-        let since = |asked_ms| listings.iter().filter(move |it| it.at_ms >= asked_ms);
-        let first_ms = groups.values().map(|it| it.0).min().unwrap_or_default();
-        if since(first_ms).filter(|it| it.is_fetched).count() < groups.len() {
+        let is_own = |group: &str, asked_ms: u64, it: &Listing| {
+            it.at_ms >= asked_ms && (it.at_ms <= asked_ms + LISTING_MS || reader.client_id.contains(group))
+        };
+        let is_any =
+            |it: &&Listing| it.is_fetched && groups.iter().any(|(group, asked)| is_own(group, asked.0, it));
+        if listings.iter().filter(is_any).count() < groups.len() {
             return Vec::new();
         }
         let began = |(group, &(asked_ms, knew_topic)): (&Arc<str>, &(u64, bool))| {
-            let offset = since(asked_ms).filter(|it| it.is_fetched).map(|it| it.offset).min()?;
-            let may_follow = |it: &Listing| it.offset < offset && now_ms < it.at_ms + LOWER_WAIT_MS;
-            (is_urgent || !since(asked_ms).any(may_follow)).then(|| Began {
-                group: Arc::clone(group),
-                offset,
-                knew_topic,
-            })
+            let own = || listings.iter().filter(|it| is_own(group, asked_ms, it));
+            let Listing { offset, port, .. } =
+                *own().filter(|it| it.is_fetched).min_by_key(|it| it.offset)?;
+            // On another connection, it may be the member's while the fetch was another program's.
+            let may_follow = |it: &Listing| {
+                it.offset < offset && (it.port != port || (!is_urgent && now_ms < it.at_ms + LOWER_WAIT_MS))
+            };
+            (!own().any(may_follow)).then(|| Began { group: Arc::clone(group), offset, knew_topic })
         };
         groups.iter().map(began).collect::<Option<_>>().unwrap_or_default()
     }
@@ -159,6 +169,7 @@ mod tests {
             partition: 0,
             client_id: "app".into(),
             client_host: "/10.0.0.1".into(),
+            software: "".into(),
         }
     }
 
@@ -175,6 +186,9 @@ mod tests {
             // It may yet begin at the lower one.
             (&[100], &[end, (0, 120, false)], false, &[]),
             (&[100], &[end, (0, 120, false)], true, &[50]),
+            // It is paused, and another program has fetched.
+            (&[100], &[end, (0, 121, false)], true, &[]),
+            (&[100], &[(50, 5_101, true)], true, &[]),
             // Twins.
             (&[100, 105], &[end], true, &[]),
             (&[100, 105], &[end, start], false, &[0, 0]),
@@ -182,8 +196,12 @@ mod tests {
         ] {
             let mut lookups = Lookups::default();
             asked_ms.iter().for_each(|at| lookups.note(&format!("g{at}"), reader(), false, *at));
-            let listings =
-                listings.iter().map(|&(offset, at_ms, is_fetched)| Listing { offset, at_ms, is_fetched });
+            let listings = listings.iter().map(|&(offset, at_ms, is_fetched)| Listing {
+                offset,
+                at_ms,
+                is_fetched,
+                port: u32::from(at_ms == 121),
+            });
             let began = lookups.began(&reader(), &Vec::from_iter(listings.clone()), 200, is_urgent);
             assert_eq!(Vec::from_iter(began.iter().map(|it| it.offset)), want, "{asked_ms:?} {listings:?}");
         }

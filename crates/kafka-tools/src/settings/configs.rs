@@ -141,6 +141,9 @@ async fn work(options: &Options) -> Result<(), Refusal> {
 
 async fn alter(client: &Client, kind: Kind, entity: &Entity, changes: &[Change]) -> Result<(), Refusal> {
     let name = &entity.names[0];
+    if let Some(warning) = milena_admin::retention::warning(client, kind, name, changes).await {
+        milena_tool_common::output::complain!("WARNING: {warning}");
+    }
     configs::alter(client, kind, name, changes).await.map_err(|error| Exception::from(error).in_future())?;
     confirm(entity)
 }

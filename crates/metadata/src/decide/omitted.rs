@@ -103,9 +103,12 @@ pub(super) fn change(
             (image.overrides(&Resource::Topic(topic.name.to_string())), of_topic(image, topic.id));
         let applying = settings.iter().filter(|(name, _)| is_topic || !own.contains_key(*name));
         let (named, omitted) = applying.copied().partition::<Vec<(&str, &str)>, _>(|(_, key)| names(key));
-        // A new retention is meant to delete, whatever the policy was.
+        // A new limit is meant to delete, whatever the policy was.
         let sets_retention = named.iter().any(|(name, key)| {
-            name.starts_with("retention.") && next.get(*key).is_some_and(|it| now.get(*key) != Some(it))
+            let is_new = |it: &String| {
+                !it.trim().starts_with('-') && own.get(*name).or(defaults.get(*name)) != Some(it)
+            };
+            name.starts_with("retention.") && next.get(*key).is_some_and(is_new)
         });
         let ends = |it: &&Omitted| {
             named.iter().any(|(name, _)| *name == it.name) || (sets_retention && it.name == POLICY)

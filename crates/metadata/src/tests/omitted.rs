@@ -64,6 +64,8 @@ fn omitted_setting_keeps_its_records_until_it_is_named_or_released() {
         (&[COMPACT, OTHER, "set topic cleanup.policy=delete"], WEEK, ""),
         (&[COMPACT, OTHER, "set topic retention.ms=5"], 5, ""),
         (&[COMPACT, "replace topic retention.ms=5"], 5, ""),
+        (&[COMPACT, "replace topic retention.bytes=-1 retention.ms=604800000"], -1, "cleanup.policy"),
+        (&[COMPACT, OTHER, "set topic retention.bytes=-1"], -1, "cleanup.policy"),
         (
             &["set topic cleanup.policy=compact retention.ms=5", "replace topic retention.ms=5"],
             -1,

@@ -7,7 +7,7 @@ use milena_group::{GroupView, Groups};
 use milena_metadata::BrokerId;
 use milena_records::Offset;
 use milena_replica::TimeRead;
-use milena_replica_manager::listings::ClientKey;
+use milena_replica_manager::listings::{ClientKey, Listing};
 use milena_replica_manager::partitions::Partitions;
 use milena_replica_manager::replica::Replica;
 use milena_server_common::clock;
@@ -112,7 +112,8 @@ impl<'a> Measurement<'a> {
         let (partitions, now_ms) = (self.partitions, clock::monotonic_ms());
         for group in groups.views() {
             let (mut told, mut clients) = (Vec::new(), None);
-            for (topic, index, committed) in group.offsets() {
+            let have_changed = || before.revision(group.id()) != groups.revision(group.id());
+            for (topic, index, committed) in group.positions() {
                 let (id, committed) = (Uuid(topic.0), committed.offset);
                 let Some(led) = self.led(id, index, committed).filter(|it| it.log_start > 0) else {
                     continue;
@@ -130,19 +131,26 @@ impl<'a> Measurement<'a> {
                         .filter_map(|(id, host)| ClientKey::of_member(id, host))
                         .collect()
                 });
-                // Only its next commit tells a consumer that is no member from other readers.
-                let listings = match clients.is_empty() {
-                    true if committed < log_start => Vec::new(),
-                    true => partitions.listings.of((id, index), None),
-                    false => {
-                        clients.iter().flat_map(|it| partitions.listings.of((id, index), Some(*it))).collect()
-                    }
-                };
+                let (has_members, was_behind) = (!clients.is_empty(), missed.follows(&place));
                 let highest = if committed < log_start { i64::MAX } else { committed };
+                let is_reset = |it: &Listing| {
+                    it.refused.is_some_and(|at| (before.min(committed)..log_start).contains(&at))
+                };
+                let mut listings = Vec::from_iter(
+                    clients.iter().flat_map(|it| partitions.listings.of((id, index), Some(*it))),
+                );
+                // Sarama finds that its offset is gone without a fetch.
+                listings.retain(|it| is_reset(it) || (was_behind && it.refused.is_none()));
+                // A member has left again, or a consumer without a group has committed.
+                if (listings.is_empty() && have_changed()) || (!has_members && committed >= log_start) {
+                    listings = partitions.listings.of((id, index), None);
+                    listings.retain(|it| it.refused == Some(before.min(committed)));
+                }
                 let began =
                     listings.iter().filter(|it| it.is_fetched && (log_start..=highest).contains(&it.offset));
-                let (began, has_members) = (began.map(|it| it.offset).max(), !clients.is_empty());
-                if began.is_some() || committed < log_start || missed.follows(&place) {
+                let began = began.map(|it| it.offset).max();
+                // A group that never commits is far beyond its start.
+                if began.is_some() || was_behind || (committed < log_start && group.has_commits()) {
                     let range = missed.see(
                         place,
                         Sighting { before, committed, log_start, has_members, began },
@@ -157,7 +165,8 @@ impl<'a> Measurement<'a> {
             }
             for some in told.chunks(PARTITIONS_PER_EVENT) {
                 let (group, offsets) = (format!("{:.250}", group.id()), some.join(", "));
-                let cause = "its next records were deleted; by default a consumer then goes on at the end";
+                let cause =
+                    "the records at its offset were deleted; by default a consumer then goes on at the end";
                 warn!(event = "missed", group, offsets, cause, "a group has missed records");
             }
         }

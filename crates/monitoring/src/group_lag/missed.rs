@@ -41,11 +41,13 @@ struct Behind {
     first: i64,
     counted_to: i64,
     told_to: i64,
+    /// Whether a consumer was seen to begin elsewhere.
+    has_jumped: bool,
 }
 
 impl Behind {
     fn at(offset: i64) -> Self {
-        Self { first: offset, counted_to: offset, told_to: offset }
+        Self { first: offset, counted_to: offset, told_to: offset, has_jumped: false }
     }
 }
 
@@ -67,6 +69,13 @@ impl Missed {
             let total = self.totals.entry(Arc::clone(&place.0)).or_default();
             *total = (total.0 + (to - behind.counted_to).max(0), now_ms);
             behind.counted_to = behind.counted_to.max(to);
+        }
+        behind.has_jumped |= seen.began.is_some();
+        // Its members had read on, and have only committed late.
+        if let Some(total) =
+            self.totals.get_mut(&place.0).filter(|_| !is_overtaken && seen.has_members && !behind.has_jumped)
+        {
+            total.1 = now_ms - REPORTED_MS;
         }
         let has_doubled = behind.counted_to - behind.first >= 2 * (behind.told_to - behind.first);
         let tells =

@@ -107,7 +107,7 @@ fn mixin_and_open_telemetry(page: &mut Page, report: &LagReport, partitions: &[P
 
 /// Whole groups, as `kafka-lag-exporter` reports them.
 fn groups(page: &mut Page, report: &LagReport, cluster: &str) {
-    let families: [(&str, &str, OfSum); 4] = [
+    let families: [(&str, &str, OfSum); 5] = [
         ("kafka_consumergroup_group_sum_lag", "Sum over the partitions led here.", |it| it.records as f64),
         ("kafka_consumergroup_group_max_lag", "Highest lag of a partition led here.", |it| {
             it.max_records as f64
@@ -117,6 +117,11 @@ fn groups(page: &mut Page, report: &LagReport, cluster: &str) {
             "milena_consumergroup_catch_up_seconds",
             "Time until the lag is gone, at the speed of the last minutes; +Inf if it does not shrink.",
             |it| it.catch_up_seconds().unwrap_or(f64::INFINITY),
+        ),
+        (
+            "milena_consumergroup_seconds_until_loss",
+            "Time until retention overtakes the group at its present pace; +Inf below half of the retention.",
+            |it| it.loss_seconds.map_or(f64::INFINITY, f64::round),
         ),
     ];
     for (name, help, of) in families {
@@ -132,12 +137,6 @@ fn groups(page: &mut Page, report: &LagReport, cluster: &str) {
     for group in report.groups.keys().chain(others) {
         let missed = report.missed.get(group).map_or(0, |it| it.0);
         family.sample(&[("cluster_name", &cluster), ("group", group)], missed);
-    }
-    let help =
-        "Time until retention overtakes the group at its present pace; only from half of the retention on.";
-    let mut family = page.family("milena_consumergroup_seconds_until_loss", Kind::Gauge, help);
-    for (group, seconds) in report.groups.iter().filter_map(|(group, it)| Some((group, it.loss_seconds?))) {
-        family.sample(&[("cluster_name", &cluster), ("group", group)], seconds.round());
     }
     let help = "Groups whose lag is left out; those with consumers are there.";
     page.gauge("milena_consumergroup_omitted_groups", help, report.omitted_groups);

@@ -16,6 +16,9 @@ pub struct Reader {
     /// Its address, with a leading slash.
     #[prost(string, tag = "4")]
     pub client_host: ::prost::alloc::string::String,
+    /// The name of its library; empty if it tells none.
+    #[prost(string, tag = "5")]
+    pub software: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct FindResponse {
@@ -43,6 +46,9 @@ pub struct Listing {
     /// The client has fetched from there since.
     #[prost(bool, tag = "3")]
     pub is_fetched: bool,
+    /// Of the client's connection.
+    #[prost(uint32, tag = "4")]
+    pub port: u32,
 }
 /// Generated client implementations.
 pub mod listings_client {

@@ -163,6 +163,11 @@ impl Caller {
         Actor::new(&self.session.client, &self.client_id, self.api.name())
     }
 
+    /// The name of the client's library; empty if it tells none.
+    pub(crate) fn software(&self) -> &str {
+        self.session.link.software.get().map_or("", String::as_str)
+    }
+
     /// The client, as the leaders of partitions tell it from others.
     pub(crate) fn client_key(&self) -> ClientKey {
         ClientKey::new(&self.client_id, self.session.peer.ip())

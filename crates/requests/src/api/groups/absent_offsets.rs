@@ -36,7 +36,7 @@ pub(super) async fn resolve(
         .into_iter()
         .partition(|&(id, index)| coordination.known().position(group, id, index).is_some());
     if !absent.is_empty() {
-        starts.follow(group, client, &absent).await;
+        starts.follow(group, [client.0, client.1, caller.software()], &absent).await;
         unanswered.lock().unwrap().2.extend(absent);
     }
     Ok(known.into_iter().collect())

@@ -19,9 +19,11 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use milena_quotas::QuotaKind;
+use milena_replica_manager::listings::ClientKey;
 use milena_replica_manager::namesakes::ClientRole;
 use milena_replica_manager::partitions::Partitions;
 use milena_security::{CLUSTER_NAME, Operation, ResourceType};
+use milena_server_common::clock;
 use milena_server_common::settings::Settings;
 use milena_wire::fetch::{FetchRequest, FetchResponse, FetchableTopicResponse};
 use milena_wire::{ErrorCode, Text, Uuid};
@@ -57,6 +59,7 @@ struct Fetch {
     /// The client's quota, if it has one.
     quota: Option<Quota>,
     respond: Responder,
+    client: ClientKey,
 }
 
 /// Responds at once if possible, and otherwise when partitions have changed.
@@ -220,7 +223,16 @@ impl Fetch {
         let of_quota = quota.as_ref().map_or(usize::MAX, |quota| (quota.room() as usize).max(1));
         let max_bytes = (request.max_bytes.max(0) as usize).min(partitions.fetch_max_bytes()).min(of_quota);
         let min_bytes = (request.min_bytes.max(0) as usize).min(max_bytes);
-        Self { reader, state, session, min_bytes, max_bytes, quota, respond: context.respond }
+        Self {
+            reader,
+            state,
+            session,
+            min_bytes,
+            max_bytes,
+            quota,
+            respond: context.respond,
+            client: context.client_key(),
+        }
     }
 
     /// Reads until the response has enough records or the time is over.
@@ -266,6 +278,15 @@ impl Fetch {
             self.reader.partitions.traffic.fetched(bytes);
             if let Ok(replica) = &wanted.replica {
                 replica.traffic.fetched(bytes);
+                if data.error_code == ErrorCode::OffsetOutOfRange.code() {
+                    let (place, now_ms) = ((replica.topic_id, replica.index), clock::monotonic_ms());
+                    self.reader.partitions.listings.note_refusal(
+                        place,
+                        self.client,
+                        wanted.from.offset,
+                        now_ms,
+                    );
+                }
                 if bytes > Some(0) {
                     self.reader.session.used_topic(replica.topic_id, Use::Read);
                 }

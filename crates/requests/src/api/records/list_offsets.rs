@@ -8,6 +8,7 @@ use std::collections::HashSet;
 use std::sync::Arc;
 
 use milena_replica::OffsetQuery;
+use milena_replica_manager::listings::Listing;
 use milena_replica_manager::partitions::{Partitions, TopicRef};
 use milena_server_common::clock;
 use milena_wire::ErrorCode;
@@ -83,7 +84,9 @@ async fn one(
         })?;
     if found.offset >= 0 {
         let place = (replica.topic_id, replica.index);
-        partitions.listings.note(place, caller.client_key(), found.offset, clock::monotonic_ms());
+        let listing =
+            Listing::new(found.offset, clock::monotonic_ms(), caller.software(), caller.session.peer.port());
+        partitions.listings.note(place, caller.client_key(), listing);
     }
     Ok(ListOffsetsPartitionResponse {
         partition_index: asked.partition_index,
