@@ -127,25 +127,22 @@ def test_offsets_are_lowered_once_and_lost_positions_are_ignored(tmp_path, count
 def test_running_member_reads_the_new_records(tmp_path, client):
     with Cluster(tmp_path, PATIENT, count=1) as cluster:
         broker, size = cluster.brokers[1], fill(cluster)
-        members = [BY_NAME[client].start("member", cluster.bootstrap, "t", "g")]
+        member = BY_NAME[client].start("member", cluster.bootstrap, "t", "g")
 
         def has_read_all():
-            # Some drivers give up when a commit is refused, or when their client reports the loss.
-            if len(members) == 1 and (members[0].errors or members[0].process.poll() is not None):
-                members[0].kill()
-                members.append(BY_NAME[client].start("member", cluster.bootstrap, "t", "g"))
-            values = {value for it in members for _, _, value in it.read}
+            if member.errors:
+                pytest.fail(member.state())
+            values = {value for _, _, value in member.read}
             return values >= {str(100 + it) for it in range(KEPT, END)} and committed(cluster, "g") == END
 
         try:
-            until(lambda: members[0].committed.get(0) == READ, members[0].state)
-            with paused(members[0].process):
+            until(lambda: member.committed.get(0) == READ, member.state)
+            with paused(member.process):
                 lose_power(cluster, size)
                 write(broker, 100 + KEPT, 100 + END)
-            until(has_read_all, lambda: [it.state() for it in members])
+            until(has_read_all, member.state)
         finally:
-            for it in members:
-                it.kill()
+            member.kill()
 
 
 @pytest.mark.full(unless="java-consumer|franz-go-eager")

@@ -152,8 +152,9 @@ impl StoredGroup {
     /// Partitions whose offset has expired at `now_ms`.
     fn expired(&self, now_ms: i64, retention_ms: i64) -> Vec<(TopicId, i32)> {
         let Some((since, subscription)) = self.membership.expiry_rule() else { return Vec::new() };
-        // To its clients such a group has no offsets, and Kafka removes it at once.
-        let has_only_starts = self.membership.is_empty() && !self.has_commits();
+        // To its clients such a group has no offsets, and Kafka removes it at once. But members that were removed may
+        // still commit lost positions, which only the group can tell from others.
+        let has_only_starts = self.membership.is_empty() && !self.has_commits() && self.lost.is_empty();
         let is_expired = |it: &Committed| match it.expire_time_ms {
             _ if has_only_starts => true,
             Some(expire_time_ms) => now_ms >= expire_time_ms,
