@@ -127,7 +127,9 @@ def member(bootstrap, topic, group):
         try:
             consumer.commit(message=message, asynchronous=False)
         except KafkaException as failure:
-            if failure.args[0].code() not in (KafkaError.ILLEGAL_GENERATION, KafkaError.REBALANCE_IN_PROGRESS):
+            # As Java's CommitFailedException and RebalanceInProgressException.
+            lost = (KafkaError.ILLEGAL_GENERATION, KafkaError.UNKNOWN_MEMBER_ID, KafkaError._ASSIGNMENT_LOST)
+            if failure.args[0].code() not in (*lost, KafkaError.REBALANCE_IN_PROGRESS):
                 raise
             continue  # a rebalance overtook us: the new owner reads the record again
         say(committed=message.offset() + 1, partition=message.partition())

@@ -14,6 +14,9 @@ use crate::offsets::expired;
 use crate::stored;
 use crate::topic::TopicId;
 
+/// How long an empty group without commits stays at least. Leaders look for the records that it has missed meanwhile.
+const STARTS_STAY_MS: i64 = 15_000;
+
 /// The topics that a group's members consume, as far as the broker can tell.
 #[derive(Debug, PartialEq)]
 pub(crate) enum Subscription {
@@ -156,7 +159,7 @@ impl StoredGroup {
         // still commit lost positions, which only the group can tell from others.
         let has_only_starts = self.membership.is_empty() && !self.has_commits() && self.lost.is_empty();
         let is_expired = |it: &Committed| match it.expire_time_ms {
-            _ if has_only_starts => true,
+            _ if has_only_starts && now_ms.saturating_sub(since) >= STARTS_STAY_MS => true,
             Some(expire_time_ms) => now_ms >= expire_time_ms,
             None => now_ms.saturating_sub(since.max(it.commit_time_ms)) >= retention_ms,
         };

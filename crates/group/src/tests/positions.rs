@@ -189,7 +189,7 @@ fn expired_offsets_return_unless_their_group_or_topic_was_deleted() {
 }
 
 #[test]
-fn groups_without_commits_expire_at_once_and_are_forgotten_before_the_oldest() {
+fn groups_without_commits_expire_at_the_next_check_and_are_forgotten_before_the_oldest() {
     let mut lab = Lab::with_topic(1);
     for group in ["old", "later"] {
         lab.stopped_at(group, 5);
