@@ -5,7 +5,17 @@ import sys
 import threading
 import time
 
-from confluent_kafka import OFFSET_BEGINNING, AcknowledgeType, Consumer, KafkaError, KafkaException, Message, Producer, ShareConsumer, TopicPartition
+from confluent_kafka import (
+    OFFSET_BEGINNING,
+    AcknowledgeType,
+    Consumer,
+    KafkaError,
+    KafkaException,
+    Message,
+    Producer,
+    ShareConsumer,
+    TopicPartition,
+)
 from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource, NewTopic
 
 from common import librdkafka_security, main, now, pace, record, say, say_record, transactions
@@ -88,7 +98,9 @@ def partitions_of(client, topic):
 
 
 def consume(bootstrap, topic, count):
-    consumer = Consumer({"bootstrap.servers": bootstrap, "group.id": "unused", "enable.auto.commit": False, **librdkafka_security()})
+    consumer = Consumer(
+        {"bootstrap.servers": bootstrap, "group.id": "unused", "enable.auto.commit": False, **librdkafka_security()}
+    )
     consumer.assign([TopicPartition(topic, p, OFFSET_BEGINNING) for p in partitions_of(consumer, topic)])
     left = int(count)
     deadline = time.monotonic() + 20
@@ -99,7 +111,12 @@ def consume(bootstrap, topic, count):
         if message.error():
             raise KafkaException(message.error())
         say_record(
-            message.partition(), message.offset(), message.timestamp()[1], message.key(), message.value(), message.headers()
+            message.partition(),
+            message.offset(),
+            message.timestamp()[1],
+            message.key(),
+            message.value(),
+            message.headers(),
         )
         left -= 1
     consumer.close()
@@ -123,7 +140,12 @@ def member(bootstrap, topic, group):
             continue
         if message.error():
             raise KafkaException(message.error())
-        say(partition=message.partition(), offset=message.offset(), key=message.key().decode(), value=message.value().decode())
+        say(
+            partition=message.partition(),
+            offset=message.offset(),
+            key=message.key().decode(),
+            value=message.value().decode(),
+        )
         try:
             consumer.commit(message=message, asynchronous=False)
         except KafkaException as failure:
@@ -136,7 +158,9 @@ def member(bootstrap, topic, group):
 
 
 def follow(bootstrap, topic, group, protocol="classic"):
-    consumer = Consumer({"bootstrap.servers": bootstrap, "group.id": group, "auto.offset.reset": "earliest", "group.protocol": protocol})
+    consumer = Consumer(
+        {"bootstrap.servers": bootstrap, "group.id": group, "auto.offset.reset": "earliest", "group.protocol": protocol}
+    )
     consumer.subscribe([topic])
     while True:
         if (message := consumer.poll(1)) is not None and not message.error():
@@ -148,7 +172,12 @@ def subscribe(bootstrap: str, subscription: str, group: str, protocol: str, inst
         for it in partitions:
             say(change=change, topic=it.topic, partition=it.partition, at=time.time_ns() // 1000)
 
-    settings = {"bootstrap.servers": bootstrap, "group.id": group, "auto.offset.reset": "earliest", "auto.commit.interval.ms": 500}
+    settings = {
+        "bootstrap.servers": bootstrap,
+        "group.id": group,
+        "auto.offset.reset": "earliest",
+        "auto.commit.interval.ms": 500,
+    }
     if protocol == "consumer":
         settings["group.protocol"] = protocol
     else:
@@ -188,7 +217,13 @@ def share(bootstrap: str, topic: str, group: str, mode: str) -> None:
         return AcknowledgeType.REJECT if message.value() == b"reject" else AcknowledgeType.ACCEPT
 
     explicit = mode != "implicit"
-    consumer = ShareConsumer({"bootstrap.servers": bootstrap, "group.id": group, "share.acknowledgement.mode": "explicit" if explicit else mode})
+    consumer = ShareConsumer(
+        {
+            "bootstrap.servers": bootstrap,
+            "group.id": group,
+            "share.acknowledgement.mode": "explicit" if explicit else mode,
+        }
+    )
     consumer.set_acknowledgement_commit_callback(confirm)
     consumer.subscribe([topic])
     reading_input = threading.Thread(target=sys.stdin.read, daemon=True)
@@ -342,4 +377,24 @@ def delete(bootstrap, topic):
 
 
 if __name__ == "__main__":
-    main({f.__name__: f for f in (create, produce, load, consume, member, follow, subscribe, share, transform, transact, offsets, configs, alter, delete)})
+    main(
+        {
+            f.__name__: f
+            for f in (
+                create,
+                produce,
+                load,
+                consume,
+                member,
+                follow,
+                subscribe,
+                share,
+                transform,
+                transact,
+                offsets,
+                configs,
+                alter,
+                delete,
+            )
+        }
+    )
