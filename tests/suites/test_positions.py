@@ -151,6 +151,22 @@ def test_running_and_stopped_groups_read_a_topic_that_is_created_again_from_its_
         restarted.wait_read(new)
 
 
+@pytest.mark.full
+def test_member_that_keeps_its_position_over_a_rebalance_reads_a_topic_that_is_created_again(
+    node: Broker, topic: str
+) -> None:
+    create(node, topic, 2)
+    with consuming("kafka-python", node.address, topic, "metadata.max.age.ms=200") as running:
+        wait_reading(node, topic, running)
+        end = mirrors.offset(node, topic)
+        mirrors.wait_committed(node, topic, topic, end)
+        with wire.Peer(node.address) as peer:
+            peer.ask("DeleteTopics", 3, topic_names=[topic], timeout_ms=10_000)
+        create(node, topic, 4)
+        write(node, topic, *(new := [f"new{it}" for it in range(end + 10)]))
+        running.wait_read(new)
+
+
 def test_another_reader_of_the_same_host_gives_a_paused_member_no_start(node: Broker, topic: str) -> None:
     create(node, topic)
     write(node, topic, "first", "second")
@@ -268,6 +284,7 @@ def test_omitted_setting_keeps_its_records_until_a_retention_is_named(node: Brok
         "cleanup.policy": "delete",
         "retention.ms": "604800000",
     }
+    assert "warning" not in milena(node, "topic", "alter", topic, "--set", "retention.bytes=-1").stderr
     said = milena(node, "topic", "alter", names[1], "--set", "retention.ms=86400000").stderr
     assert "will delete up to 10 of the 10 records" in said
     # Retention passes all topics, twice.

@@ -185,7 +185,9 @@ def test_only_an_empty_group_takes_another_topology(node, peer, group, member):
     assert join(peer, group, SIMPLE) == INVALID
     member.leave()
     assert join(peer, group, SIMPLE) == on(node, Differs(0, INVALID))
-    assert committed(peer, group) == {(f"{group}-in", 0): 7}
+    # Milena also gives the group the start of the repartition topic, which was created while it subscribed.
+    starts = {(f"{group}-repartition", it): 0 for it in range(2)}
+    assert starts | committed(peer, group) == starts | {(f"{group}-in", 0): 7}
 
 
 def test_only_an_empty_consumer_group_becomes_a_streams_group(node, peer, group):

@@ -62,9 +62,11 @@ async fn losses(client: &Client, kind: Kind, name: &str, changes: &[Change]) -> 
     for (topic, entries) in topics.iter().zip(configs::describe(client, Kind::Topic, &names, false).await?) {
         let entries = entries?;
         let kept = omitted.iter().filter(|it| it.0 == topic.name).filter_map(|it| it.1.split_once('='));
-        let kept = Vec::from_iter(kept.map(|(name, value)| Change::Set(name.to_owned(), value.to_owned())));
-        let [now, next] =
-            [(Kind::Topic, &kept[..]), (kind, changes)].map(|it| limits(&entries, it, &defaults));
+        let kept = Vec::from_iter(kept);
+        let still_kept =
+            Vec::from_iter(kept.iter().copied().filter(|it| !ends(it.0, &entries, (kind, changes))));
+        let now = limits(&entries, &kept, (kind, &[]), &defaults);
+        let next = limits(&entries, &still_kept, (kind, changes), &defaults);
         // The broker refuses a value that cannot be read.
         let Some((now, next)) = now.zip(next).filter(|(now, next)| now != next) else { continue };
         let (deleted, all) = count(client, topic, now, next).await?;
@@ -110,14 +112,32 @@ async fn count(
     Ok((partitions.iter().map(deleted).sum(), partitions.iter().map(|it| ends[it] - starts[it]).sum()))
 }
 
-/// The limits of a topic with these `entries` after changes of its own settings, or of those of brokers.
-fn limits(entries: &[Entry], (kind, changes): (Kind, &[Change]), defaults: &[Entry]) -> Option<Limits> {
+/// Whether the former value of an omitted setting ends: if that setting is named, and a policy also at a new limit.
+fn ends(omitted: &str, entries: &[Entry], (kind, changes): (Kind, &[Change])) -> bool {
+    SETTINGS.iter().any(|names| {
+        let is_present =
+            |new: &str| entries.iter().any(|it| it.name == names.0 && it.value.as_deref() == Some(new));
+        let is_new_limit =
+            |it: &Change| matches!(it, Change::Set(_, new) if !new.starts_with('-') && !is_present(new));
+        let mut named = changes.iter().filter(|it| it.name() == key(kind, *names));
+        named.any(|it| names.0 == omitted || (omitted == SETTINGS[0].0 && is_new_limit(it)))
+    })
+}
+
+/// The limits of a topic with these `entries` and `kept` former values, after changes of its own settings or of those of brokers.
+fn limits(
+    entries: &[Entry],
+    kept: &[(&str, &str)],
+    (kind, changes): (Kind, &[Change]),
+    defaults: &[Entry],
+) -> Option<Limits> {
     let [policy, ms, bytes] = SETTINGS.map(|names| {
         let entry = entries.iter().find(|it| it.name == names.0)?;
         let applying = changes.iter().filter(|it| {
             it.name() == key(kind, names) && (kind == Kind::Topic || entry.source != Source::TOPIC)
         });
-        applying.into_iter().try_fold(entry.value.clone()?, |value, change| match change {
+        let former = kept.iter().find(|it| it.0 == names.0).map(|it| it.1.to_owned());
+        applying.into_iter().try_fold(former.or_else(|| entry.value.clone())?, |value, change| match change {
             Change::Set(_, new) => Some(new.clone()),
             Change::Unset(_) => inherited(names.0, defaults, kind == Kind::Topic),
             Change::Append(_, more) => Some(format!("{value},{more}")),

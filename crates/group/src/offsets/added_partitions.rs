@@ -181,10 +181,19 @@ impl Groups {
                 let others = entry.offsets.get(&new.id()).into_iter().flat_map(|it| it.partitions.values());
                 let time_ms = others.map(|it| it.commit_time_ms).max().unwrap_or(entry.membership.time_ms());
                 let is_again = entry.has_namesake(new);
+                // Some members keep their positions when they join again. A refused commit makes them fetch their offsets.
+                let replaced = entry
+                    .stale_topic(std::slice::from_ref(new))
+                    .map(|_| stored::ReplacedPositions { index, last: -1, ..Default::default() });
                 for partition in new.first..new.count {
                     // A removed member may commit its former position like a tool.
                     if is_again && entry.committed(new.id(), partition).is_none() {
-                        let lost = stored::LostPositions { index, had_members: true, ..Default::default() };
+                        let lost = stored::LostPositions {
+                            index,
+                            had_members: true,
+                            replaced,
+                            ..Default::default()
+                        };
                         entry.set_lost(group, (new.id(), partition), Some(lost), changes);
                     }
                     entry.put_start(group, (new.id(), &new.topic, partition), (0, time_ms), changes);

@@ -141,7 +141,10 @@ async fn work(options: &Options) -> Result<(), Refusal> {
 
 async fn alter(client: &Client, kind: Kind, entity: &Entity, changes: &[Change]) -> Result<(), Refusal> {
     let name = &entity.names[0];
-    if let Some(warning) = milena_admin::retention::warning(client, kind, name, changes).await {
+    // Scripts get only what Apache's tool prints.
+    if std::io::IsTerminal::is_terminal(&std::io::stderr())
+        && let Some(warning) = milena_admin::retention::warning(client, kind, name, changes).await
+    {
         milena_tool_common::output::complain!("WARNING: {warning}");
     }
     configs::alter(client, kind, name, changes).await.map_err(|error| Exception::from(error).in_future())?;

@@ -146,9 +146,12 @@ impl<'a> Measurement<'a> {
                     listings = partitions.listings.of((id, index), None);
                     listings.retain(|it| it.refused == Some(before.min(committed)));
                 }
-                let began =
-                    listings.iter().filter(|it| it.is_fetched && (log_start..=highest).contains(&it.offset));
-                let began = began.map(|it| it.offset).max();
+                listings.retain(|it| it.is_fetched && (log_start..=highest).contains(&it.offset));
+                // A client that has also asked for the end fetches from there when it has read up to it.
+                let is_first = |it: &&Listing| {
+                    listings.iter().all(|other| other.port != it.port || other.offset >= it.offset)
+                };
+                let began = listings.iter().filter(is_first).map(|it| it.offset).max();
                 // A group that never commits is far beyond its start.
                 if began.is_some() || was_behind || (committed < log_start && group.has_commits()) {
                     let range = missed.see(

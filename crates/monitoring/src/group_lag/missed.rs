@@ -58,10 +58,11 @@ impl Missed {
         let (known, is_overtaken) = (self.behind.get(&place).copied(), seen.committed < seen.log_start);
         let from = if is_overtaken { seen.committed } else { seen.before };
         let mut behind = known.filter(|it| from <= it.counted_to).unwrap_or(Behind::at(from));
+        let stands_still = known.is_some() && seen.before == seen.committed;
         let to = match seen.began {
             Some(began) => began.max(seen.log_start),
             // A member may have read on, and be about to commit.
-            None if is_overtaken && (known.is_some() || !seen.has_members) => seen.log_start,
+            None if is_overtaken && (stands_still || !seen.has_members) => seen.log_start,
             None => behind.counted_to,
         };
         let has_missed = to > behind.first;
@@ -150,6 +151,7 @@ mod tests {
     #[test]
     fn late_commits_and_markers_are_no_loss() {
         assert_eq!(run(true, None, &[(10, 50, None), (75, 50, None)]), (vec![], 0));
+        assert_eq!(run(true, None, &[(10, 50, None), (50, 90, None), (90, 99, None)]), (vec![], 0));
         assert_eq!(run(false, Some(11), &[(10, 11, None), (10, 11, None)]), (vec![], 0));
         assert_eq!(run(false, Some(11), &[(10, 11, None), (25, 11, Some(20))]), (vec![(11, 20)], 9));
     }
