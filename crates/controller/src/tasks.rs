@@ -296,8 +296,7 @@ impl ControllerTasks {
                 Action::Unfence(id, epoch) => {
                     info!(broker = %id, epoch = epoch.0, term, index, "broker unfenced");
                     let led = elections.iter().filter(|it| it.to == Some(*id));
-                    led.take(MAX_LOGGED_ELECTIONS)
-                        .for_each(|it| it.log("an eligible replica was unfenced", None));
+                    led.take(MAX_LOGGED_ELECTIONS).for_each(|it| it.log("a replica was unfenced", None));
                 }
             }
         }
