@@ -55,8 +55,17 @@ public class Run implements TestExecutionListener {
                     new Run());
             Node.killAll();
             Node.forgetKilled();
+            if (words[0].contains(".connect.integration.")) forgetConnectors();
         }
         System.exit(FINISHED);
+    }
+
+    /** Connect's tests keep their observers in a static map by name, and a task that a class has left there wins. */
+    static void forgetConnectors() throws ReflectiveOperationException {
+        Class<?> type = Class.forName("org.apache.kafka.connect.integration.RuntimeHandles");
+        var handles = type.getDeclaredField("connectorHandles");
+        handles.setAccessible(true);
+        ((Map<?, ?>) handles.get(type.getMethod("get").invoke(null))).clear();
     }
 
     static void report(String verdict, TestIdentifier test, double seconds, String why) {
