@@ -143,8 +143,9 @@ async fn conclude(pair: &Pair, clients: &Clients) -> Outcome {
 
 impl Merge {
     async fn start(pair: Pair, topic: &KeptTopic, namesake: Log) -> Outcome<Self> {
-        let level = milena_admin::upgrade::status(&pair.client).await?.map_or(0, |it| it.1.level);
-        if level < milena_levels::Level::FLOOR.0 {
+        // Only a client that may describe the cluster learns the level.
+        let level = milena_admin::upgrade::status(&pair.client).await?.map(|it| it.1.level);
+        if let Some(level) = level.filter(|it| *it < milena_levels::Level::FLOOR.0) {
             let why = format!(
                 "the cluster writes at level {level}, where consumers of the topic could skip records"
             );
