@@ -259,6 +259,7 @@ class Load(contextlib.ExitStack):
         self.bootstrap, self.topic = bootstrap, topic
         self.acknowledged: dict[str, list[tuple[str, int]]] = {}
         self.consumed: dict[str, set[tuple[str, int]]] = {}
+        self.at_deletion: set[tuple[str, int]] = set()
 
     def repeat(self, step: Callable[[], object]) -> None:
         done = threading.Event()
@@ -327,6 +328,13 @@ class Load(contextlib.ExitStack):
         wanted = {name: len(it) + 2 * KEYS for name, it in self.acknowledged.items()}
         until(lambda: [it for it in wanted if len(self.acknowledged[it]) < wanted[it]], meets=lambda it: not it)
 
+    def delete(self, broker: Broker) -> None:
+        """A record that waits for its flush is stored, but not acknowledged. Its retry goes to the next topic."""
+        before = {it for each in self.acknowledged.values() for it in list(each)}
+        delete(broker, self.topic)
+        self.advance()
+        self.at_deletion = {it for each in self.acknowledged.values() for it in list(each)} - before
+
     def check(self, broker: Broker, may_repeat: str | None = None) -> None:
         """`may_repeat` names a producer without idempotence whose acknowledgements may have been cut off."""
         self.advance()
@@ -335,7 +343,8 @@ class Load(contextlib.ExitStack):
         assert wanted - {(key, number) for key, each in found.items() for _, number in each} == set()
         for key, each in found.items():
             name, numbers = key.partition("-")[0], [it[1] for it in each]
-            assert len({it[0] for it in each}) == 1 and (name == may_repeat or len(set(each)) == len(each)), (key, each)
+            once = [it for it in numbers if (key, it) not in self.at_deletion]
+            assert len({it[0] for it in each}) == 1 and (name == may_repeat or len(set(once)) == len(once)), (key, each)
             if numbers != sorted(numbers):
                 # Without idempotence a retry reorders the records before any topic has them. Their acknowledgements tell.
                 told, rest = (
@@ -355,8 +364,7 @@ def test_a_restore_keeps_what_a_running_producer_has_written_since(node: Broker,
     with Load(node.address, topic) as load:
         load.producer("rd")
         load.advance()
-        delete(node, topic)
-        load.advance()
+        load.delete(node)
         assert "restart:" not in run(node, f"topic restore {topic}")
         assert "restored already" in run(node, f"topic restore {topic}")
         load.check(node)
@@ -374,8 +382,7 @@ def test_default_clients_go_on_after_a_restore(tmp_path: Path, partitions: int) 
             load.consumer(protocol)
             load.java_consumer(protocol)
         load.check(node)
-        delete(node, "orders")
-        load.advance()
+        load.delete(node)
         # The consumers' positions in the new topic pass those in the old one.
         fill(node, "orders", range(10_000))
         load.acknowledged["rd"] += [(f"filled-{it % KEYS}", it) for it in range(10_000)]
@@ -394,8 +401,7 @@ def test_a_restore_survives_its_own_death_and_that_of_a_broker(tmp_path: Path) -
         load.producer("rd")
         load.java_producer(tmp_path)
         load.advance()
-        delete(cluster.brokers[1], "orders")
-        load.advance()
+        load.delete(cluster.brokers[1])
         victim = cluster.brokers[cluster.leader("orders")]
         node = next(it for it in cluster.brokers.values() if it is not victim)
         fill(node, "orders", range(6000), 4000)
@@ -569,8 +575,7 @@ def test_a_restore_tells_apart_producers_without_ids(node: Broker, topic: str) -
         load.producer("rd")
         load.producer("murmur", partitioner="murmur2")
         load.advance()
-        delete(node, topic)
-        load.advance()
+        load.delete(node)
         fill(node, topic, range(KEYS))
         told = run(node, f"topic restore {topic}")
         assert f"of {KEYS} records is a guess" in told and "restart:" not in told, told

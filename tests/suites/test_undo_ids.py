@@ -163,6 +163,11 @@ def test_an_open_transaction_is_described_with_the_present_name(node: Broker) ->
 
 @pytest.mark.full
 def test_offsets_expire_unless_members_read_the_renamed_topic_or_may_return_to_it(tmp_path: Path) -> None:
+    def offsets_of(group: str) -> dict[str, int]:
+        """A request that names a partition would bring its expired offset back."""
+        topics = ask(node, "OffsetFetch", 5, group_id=group, topics=None)["topics"]
+        return {it["name"]: it["partitions"][0]["committed_offset"] for it in topics}
+
     settings = {"offsets.retention.check.interval.ms": "100", "group.initial.rebalance.delay.ms": "0"}
     with Broker(tmp_path, settings) as node:
         make(node, "t", "a")
@@ -184,13 +189,13 @@ def test_offsets_expire_unless_members_read_the_renamed_topic_or_may_return_to_i
         # Offsets expire only in a stable group.
         joined = ask(node, "JoinGroup", 0, session_timeout_ms=300_000, **rejoin)
         assert ask(node, "SyncGroup", 0, generation_id=joined["generation_id"], **member)["error_code"] == 0
-        until(lambda: committed(node, "left", "t-old")[0] == -1)
-        assert committed(node, "reads", "t-old")[0] == 1
+        until(lambda: not offsets_of("left"))
+        assert offsets_of("reads") == {"t-old": 1}
         node.stop()
         node.settings["offsets.retention.check.interval.ms"] = "600000"
         node.start()
         run(node, "topic restore hidden")
-        assert committed(node, "returns", "hidden")[0] == 1
+        assert offsets_of("returns") == {"hidden": 1}
 
 
 @pytest.mark.full

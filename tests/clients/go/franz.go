@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"sort"
 	"time"
@@ -106,7 +107,10 @@ var franz = commands{
 		}
 		for {
 			fetches := client.PollRecords(context.Background(), 1)
-			if err := fetches.Err(); err != nil {
+			// With these two the client only tells that it has gone back, or joins again.
+			var loss *kgo.ErrDataLoss
+			var session *kgo.ErrGroupSession
+			if err := fetches.Err(); err != nil && !errors.As(err, &loss) && !errors.As(err, &session) {
 				return err
 			}
 			for _, r := range fetches.Records() {

@@ -123,7 +123,13 @@ const commands = {
       eachMessage: async ({ partition, message }) => {
         const next = Number(message.offset) + 1
         say({ partition, offset: Number(message.offset), key: `${message.key}`, value: `${message.value}` })
-        await consumer.commitOffsets([{ topic, partition, offset: String(next) }])
+        try {
+          await consumer.commitOffsets([{ topic, partition, offset: String(next) }])
+        } catch (failure) {
+          // The member has lost the partition: its next owner reads the record again.
+          if ((failure.cause ?? failure).type === 'UNKNOWN_MEMBER_ID') return
+          throw failure
+        }
         say({ committed: next, partition })
       },
     })
