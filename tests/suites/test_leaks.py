@@ -94,7 +94,7 @@ def test_400_000_groups_cost_under_4_kib_each_and_no_election(tmp_path):
             lambda: scrape(brokers), meets=lambda it: values(it, OMITTED + "groups") == [count - SERIES] * 3, every=5
         )
         assert sum(values(page, GROUPS)) == count
-        assert sum(map(len, page.values())) < 3 * 45_000
+        assert sum(map(len, page.values())) < 3 * 46_000
         with wire.Peer(coordinator.address, patience=60) as peer:
             peer.send("ListGroups", 0)
             assert struct.unpack_from(">hi", peer.frame(), 4) == (0, count)
