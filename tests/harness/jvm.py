@@ -10,6 +10,9 @@ from harness.broker import CACHE
 # The release of Apache Kafka that Milena is compared with.
 CURRENT = "4.4.0"
 
+# Otherwise Java warns on standard error when a codec or an index uses native memory. An archive needs the same options.
+NATIVE = ["--enable-native-access=ALL-UNNAMED", "--sun-misc-unsafe-memory-access=allow"]
+
 
 def libraries(version):
     """The class path of Apache Kafka."""
@@ -23,7 +26,7 @@ def archive(version):
 
 def java(heap, version=None):
     """The start of a command line; `version` is that of the `libraries` in its class path, if any."""
-    options = [f"-Xmx{heap}", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Xshare:auto"]
+    options = [f"-Xmx{heap}", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Xshare:auto", *NATIVE]
     if version and archive(version).exists():
         # The JVM would say on standard output why it does without.
         options += [f"-XX:SharedArchiveFile={archive(version)}", "-Xlog:disable", "-Xlog:all=error:stderr"]

@@ -56,7 +56,7 @@ def main(version):
         classes, made = directory / "classes", directory / target.name
         classes.write_text("".join(loaded(version, directory)))
         dump = ["java", "-Xmx512m", "-XX:+UseSerialGC", "-Xshare:dump", f"-XX:SharedClassListFile={classes}", f"-XX:SharedArchiveFile={made}"]
-        subprocess.run([*dump, "-cp", jvm.libraries(version)], timeout=90, check=True)
+        subprocess.run([*dump, *jvm.NATIVE, "-cp", jvm.libraries(version)], timeout=90, check=True)
         os.replace(made, target)
 
 
