@@ -328,17 +328,20 @@ class Load(contextlib.ExitStack):
         wanted = {name: len(it) + 2 * KEYS for name, it in self.acknowledged.items()}
         until(lambda: [it for it in wanted if len(self.acknowledged[it]) < wanted[it]], meets=lambda it: not it)
 
+    def all_acknowledged(self) -> set[tuple[str, int]]:
+        return {it for each in self.acknowledged.values() for it in list(each)}
+
     def delete(self, broker: Broker) -> None:
         """A record that waits for its flush is stored, but not acknowledged. Its retry goes to the next topic."""
-        before = {it for each in self.acknowledged.values() for it in list(each)}
+        before = self.all_acknowledged()
         delete(broker, self.topic)
         self.advance()
-        self.at_deletion = {it for each in self.acknowledged.values() for it in list(each)} - before
+        self.at_deletion = self.all_acknowledged() - before
 
     def check(self, broker: Broker, may_repeat: str | None = None) -> None:
         """`may_repeat` names a producer without idempotence whose acknowledgements may have been cut off."""
         self.advance()
-        wanted = {it for each in self.acknowledged.values() for it in list(each)}
+        wanted = self.all_acknowledged()
         found = by_key(broker, self.topic)
         assert wanted - {(key, number) for key, each in found.items() for _, number in each} == set()
         for key, each in found.items():

@@ -11,7 +11,7 @@ from typing import Any
 
 import pytest
 from confluent_kafka import Consumer
-from harness import tiers, wire
+from harness import streams_groups, tiers, wire
 from harness.broker import KIND, Broker
 from harness.mirrors import begin, commit, committed, read, transactional, write
 from harness.renaming import renamed
@@ -163,10 +163,10 @@ def test_an_open_transaction_is_described_with_the_present_name(node: Broker) ->
 
 @pytest.mark.full
 def test_offsets_expire_unless_members_read_the_renamed_topic_or_may_return_to_it(tmp_path: Path) -> None:
-    def offsets_of(group: str) -> dict[str, int]:
+    def offsets_of(group: str) -> dict[tuple[str, int], int]:
         """A request that names a partition would bring its expired offset back."""
-        topics = ask(node, "OffsetFetch", 5, group_id=group, topics=None)["topics"]
-        return {it["name"]: it["partitions"][0]["committed_offset"] for it in topics}
+        with wire.Peer(node.address) as peer:
+            return streams_groups.committed(peer, group)
 
     settings = {"offsets.retention.check.interval.ms": "100", "group.initial.rebalance.delay.ms": "0"}
     with Broker(tmp_path, settings) as node:
@@ -190,12 +190,12 @@ def test_offsets_expire_unless_members_read_the_renamed_topic_or_may_return_to_i
         joined = ask(node, "JoinGroup", 0, session_timeout_ms=300_000, **rejoin)
         assert ask(node, "SyncGroup", 0, generation_id=joined["generation_id"], **member)["error_code"] == 0
         until(lambda: not offsets_of("left"))
-        assert offsets_of("reads") == {"t-old": 1}
+        assert offsets_of("reads") == {("t-old", 0): 1}
         node.stop()
         node.settings["offsets.retention.check.interval.ms"] = "600000"
         node.start()
         run(node, "topic restore hidden")
-        assert offsets_of("returns") == {"hidden": 1}
+        assert offsets_of("returns") == {("hidden", 0): 1}
 
 
 @pytest.mark.full
