@@ -3,7 +3,8 @@
 use crate::support::{Map, put};
 use milena_quorum::{GroupId, Node, NodeConfig, NodeId, OpenError};
 use std::collections::BTreeMap;
-use std::path::Path;
+use std::io;
+use std::path::{Path, PathBuf};
 
 const GROUP: GroupId = GroupId::COORDINATION;
 
@@ -52,19 +53,36 @@ fn spoil(file: &Path) {
     std::fs::write(file, bytes).unwrap();
 }
 
-fn copy_dir(from: &Path, to: &Path) {
-    std::fs::create_dir_all(to).unwrap();
-    for entry in std::fs::read_dir(from).unwrap() {
-        let entry = entry.unwrap();
-        let target = to.join(entry.file_name());
-        match entry.file_type().unwrap().is_dir() {
-            true => copy_dir(&entry.path(), &target),
-            false => drop(std::fs::copy(entry.path(), target).unwrap()),
+/// The files below `dir`. Fails if one of them is removed meanwhile.
+fn files(dir: &Path) -> io::Result<BTreeMap<PathBuf, Vec<u8>>> {
+    let mut found = BTreeMap::new();
+    for entry in std::fs::read_dir(dir)? {
+        let entry = entry?;
+        match entry.file_type()?.is_dir() {
+            true => found.extend(files(&entry.path())?),
+            false => drop(found.insert(entry.path(), std::fs::read(entry.path())?)),
         }
+    }
+    Ok(found)
+}
+
+/// Copies the files of one moment, as a kill leaves them. A running node still writes snapshots and removes segments.
+fn copy_dir(from: &Path, to: &Path) {
+    let moment = loop {
+        match files(from).and_then(|first| Ok((first, files(from)?))) {
+            Ok((first, second)) if first == second => break first,
+            Ok(_) => {}
+            Err(error) => assert_eq!(error.kind(), io::ErrorKind::NotFound),
+        }
+    };
+    for (path, bytes) in moment {
+        let target = to.join(path.strip_prefix(from).unwrap());
+        std::fs::create_dir_all(target.parent().unwrap()).unwrap();
+        std::fs::write(target, bytes).unwrap();
     }
 }
 
-fn newest_segment(dir: &Path) -> std::path::PathBuf {
+fn newest_segment(dir: &Path) -> PathBuf {
     let files = std::fs::read_dir(dir.join("raft")).unwrap().map(|entry| entry.unwrap().path());
     files.filter(|path| path.extension().is_some_and(|extension| extension == "log")).max().unwrap()
 }
