@@ -2,6 +2,7 @@
 """`milena topic copy`, and the restore that copies the records of a topic which has taken the deleted one's name."""
 
 import contextlib
+import itertools
 import json
 import re
 import subprocess
@@ -259,7 +260,6 @@ class Load(contextlib.ExitStack):
         self.bootstrap, self.topic = bootstrap, topic
         self.acknowledged: dict[str, list[tuple[str, int]]] = {}
         self.consumed: dict[str, set[tuple[str, int]]] = {}
-        self.at_deletion: set[tuple[str, int]] = set()
 
     def repeat(self, step: Callable[[], object]) -> None:
         done = threading.Event()
@@ -331,13 +331,6 @@ class Load(contextlib.ExitStack):
     def all_acknowledged(self) -> set[tuple[str, int]]:
         return {it for each in self.acknowledged.values() for it in list(each)}
 
-    def delete(self, broker: Broker) -> None:
-        """A record that waits for its flush is stored, but not acknowledged. Its retry goes to the next topic."""
-        before = self.all_acknowledged()
-        delete(broker, self.topic)
-        self.advance()
-        self.at_deletion = self.all_acknowledged() - before
-
     def check(self, broker: Broker, may_repeat: str | None = None) -> None:
         """`may_repeat` names a producer without idempotence whose acknowledgements may have been cut off."""
         self.advance()
@@ -346,8 +339,7 @@ class Load(contextlib.ExitStack):
         assert wanted - {(key, number) for key, each in found.items() for _, number in each} == set()
         for key, each in found.items():
             name, numbers = key.partition("-")[0], [it[1] for it in each]
-            once = [it for it in numbers if (key, it) not in self.at_deletion]
-            assert len({it[0] for it in each}) == 1 and (name == may_repeat or len(set(once)) == len(once)), (key, each)
+            assert len({it[0] for it in each}) == 1 and (name == may_repeat or len(set(numbers)) == len(numbers)), (key, each)
             if numbers != sorted(numbers):
                 # Without idempotence a retry reorders the records before any topic has them. Their acknowledgements tell.
                 told, rest = (
@@ -361,13 +353,42 @@ class Load(contextlib.ExitStack):
         )
 
 
+@pytest.mark.parametrize("replicas", [1, pytest.param(3, marks=pytest.mark.full)])
+def test_a_deleted_topic_has_only_the_records_that_were_acknowledged(tmp_path: Path, replicas: int) -> None:
+    """After an error, a producer would send the record to the next topic of that name, and a restore would bring both."""
+    settings = PATIENT | {"auto.create.topics.enable": "false", "default.replication.factor": str(replicas)}
+    with Cluster(tmp_path, settings) if replicas > 1 else Broker(tmp_path, settings) as site:
+        node = site.brokers[1] if replicas > 1 else site
+        for topic in (f"orders-{it}" for it in range(5)):
+            site.create(topic, 4) if replicas > 1 else create(node, topic, 4)
+            write(node, topic, "first")
+            producer = Producer({"bootstrap.servers": node.address, "retries": 0, "linger.ms": 0, "message.timeout.ms": 2000})
+            acknowledged, failed = ["first"], []
+
+            def note(error: Any, record: Any, lists: Any = (acknowledged, failed)) -> None:
+                lists[bool(error)].append(record.value().decode())
+
+            deletion = threading.Thread(target=delete, args=(node, topic))
+            with contextlib.suppress(KafkaException):
+                for number in itertools.takewhile(lambda _, failed=failed: not failed, itertools.count()):
+                    producer.produce(topic, str(number), partition=number % 4, on_delivery=note)
+                    producer.poll(0.001)
+                    if len(acknowledged) > 100 and not deletion.ident:
+                        deletion.start()
+            deletion.join()
+            assert producer.flush(LIMIT) == 0
+            run(node, f"topic restore {topic}")
+            assert set(values(node, topic)) ^ set(acknowledged) == set()
+
+
 def test_a_restore_keeps_what_a_running_producer_has_written_since(node: Broker, topic: str) -> None:
     create(node, topic, 3)
     first_id = topic_id(node, topic)
     with Load(node.address, topic) as load:
         load.producer("rd")
         load.advance()
-        load.delete(node)
+        delete(node, load.topic)
+        load.advance()
         assert "restart:" not in run(node, f"topic restore {topic}")
         assert "restored already" in run(node, f"topic restore {topic}")
         load.check(node)
@@ -385,7 +406,8 @@ def test_default_clients_go_on_after_a_restore(tmp_path: Path, partitions: int) 
             load.consumer(protocol)
             load.java_consumer(protocol)
         load.check(node)
-        load.delete(node)
+        delete(node, load.topic)
+        load.advance()
         # The consumers' positions in the new topic pass those in the old one.
         fill(node, "orders", range(10_000))
         load.acknowledged["rd"] += [(f"filled-{it % KEYS}", it) for it in range(10_000)]
@@ -404,7 +426,8 @@ def test_a_restore_survives_its_own_death_and_that_of_a_broker(tmp_path: Path) -
         load.producer("rd")
         load.java_producer(tmp_path)
         load.advance()
-        load.delete(cluster.brokers[1])
+        delete(cluster.brokers[1], load.topic)
+        load.advance()
         victim = cluster.brokers[cluster.leader("orders")]
         node = next(it for it in cluster.brokers.values() if it is not victim)
         fill(node, "orders", range(6000), 4000)
@@ -578,7 +601,8 @@ def test_a_restore_tells_apart_producers_without_ids(node: Broker, topic: str) -
         load.producer("rd")
         load.producer("murmur", partitioner="murmur2")
         load.advance()
-        load.delete(node)
+        delete(node, load.topic)
+        load.advance()
         fill(node, topic, range(KEYS))
         told = run(node, f"topic restore {topic}")
         assert f"of {KEYS} records is a guess" in told and "restart:" not in told, told

@@ -187,6 +187,8 @@ impl Applier {
         for topic in &delta.deleted {
             removed_dirs.extend(self.drop_topic(topic));
         }
+        let renamed = Vec::from_iter(delta.renamed.iter().flat_map(|id| self.partitions.of_topic(*id)));
+        let successors = Vec::from_iter(renamed.iter().map(|it| (it, it.successor.blocking_lock())));
         if !delta.renamed.is_empty() {
             delta.renamed.iter().for_each(|id| self.release_topic(*id));
             self.data_dirs.follow_names(&image);
@@ -205,6 +207,9 @@ impl Applier {
             false => removed_dirs.extend(in_parallel(&new, apply).into_iter().flatten()),
         }
         delta.configs.iter().for_each(|resource| self.configure(&image, resource));
+        for (replica, mut successor) in successors {
+            *successor = self.partitions.get(replica.topic_id, replica.index);
+        }
         self.make_durable(&delta);
         self.data_dirs.removals.fetch_add(removed_dirs.len(), Ordering::Relaxed);
         self.view.publish(image);

@@ -31,6 +31,20 @@ impl Acks {
     }
 }
 
+impl Replica {
+    /// State of a batch that ends at `end` and was appended in `epoch`, for `acks=all`. A leader whose log still has the
+    /// batch answers for it in a later epoch too: after an error, a producer without idempotence would write it again.
+    pub fn replication_of(&self, epoch: LeaderEpoch, end: Offset) -> Replication {
+        let current = self.leader_epoch();
+        let is_kept = epoch != current
+            && self
+                .log
+                .end_offset_for_epoch(epoch)
+                .is_some_and(|it| it.epoch == epoch && it.end_offset >= end);
+        self.state.replication_of(if is_kept { current } else { epoch }, end)
+    }
+}
+
 /// Batches of one partition that wait for the in-sync replicas. `T` is how the owner reaches the producer.
 ///
 /// They are ordered by offset, so that an advance of the high watermark looks only at the batches that it passed.
@@ -64,7 +78,7 @@ impl<T> WaitingAcks<T> {
     /// replicated later, since it is in the leader's log.
     pub fn settle(&mut self, replica: &Replica, mut answer: impl FnMut(T, ErrorCode)) {
         while let Some(first) = self.waiting.front() {
-            let code = match replica.state.replication_of(first.leader_epoch, first.end) {
+            let code = match replica.replication_of(first.leader_epoch, first.end) {
                 Replication::Pending => return,
                 Replication::Done => ErrorCode::None,
                 Replication::NotEnoughReplicas => ErrorCode::NotEnoughReplicasAfterAppend,

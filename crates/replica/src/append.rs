@@ -29,7 +29,7 @@ pub struct Appended {
     pub log_append_time: i64,
     /// Log start offset of the partition.
     pub log_start: Offset,
-    /// Leader epoch that wrote the batch: the high watermark of a later leader says nothing about it.
+    /// Leader epoch that wrote the batch. Another batch may get its offsets in a later one.
     pub leader_epoch: LeaderEpoch,
     /// What the producer waits for; this may be more than it asked for.
     pub acks: Acks,

@@ -84,6 +84,27 @@ impl Replica {
     /// Waits until a batch is flushed and replicated as its `acks` and the topic's `flush.messages` require, at most
     /// until `deadline`.
     pub async fn settled(&self, appended: &Appended, deadline: Instant) -> ErrorCode {
+        let code = self.settled_here(appended, deadline).await;
+        if code != ErrorCode::NotLeaderOrFollower {
+            return code;
+        }
+        // The log of a deleted topic keeps the batch. After an error, a restore would also bring back the retry.
+        let successor = self.successor.lock().await.clone();
+        match successor.filter(|it| it.replication_of(appended) != Replication::EpochOver) {
+            Some(successor) => {
+                successor.request_flush(true);
+                Box::pin(successor.settled(appended, deadline)).await
+            }
+            None => code,
+        }
+    }
+
+    fn replication_of(&self, appended: &Appended) -> Replication {
+        self.with(|it| it.replication_of(appended.leader_epoch, appended.end))
+            .unwrap_or(Replication::EpochOver)
+    }
+
+    async fn settled_here(&self, appended: &Appended, deadline: Instant) -> ErrorCode {
         if appended.must_flush {
             match self.flushed(appended).await {
                 ErrorCode::None => {}
@@ -96,8 +117,7 @@ impl Replica {
     /// Waits until all in-sync replicas have a batch, at most until `deadline`.
     pub(crate) async fn replicated(&self, appended: &Appended, deadline: Instant) -> ErrorCode {
         // Followers confirm the batches of a request together, so mostly only one has to wait.
-        let replication = self.with(|it| it.state().replication_of(appended.leader_epoch, appended.end));
-        if replication == Some(Replication::Done) {
+        if self.replication_of(appended) == Replication::Done {
             return ErrorCode::None;
         }
         let (producer, result) = oneshot::channel();

@@ -70,6 +70,8 @@ pub struct Replica {
     moving: Moving,
     /// `None` after the partition was deleted or closed for shutdown: no request is served any more.
     open: Mutex<Option<OpenReplica>>,
+    /// The replica that has opened this log under another name. The lock is held from the closing until then.
+    pub(crate) successor: tokio::sync::Mutex<Option<Arc<Replica>>>,
     /// Calls of [`Replica::slowly`] that are under way.
     slow_calls: AtomicUsize,
     flushes: Mutex<Flushes>,
@@ -170,6 +172,7 @@ impl Replica {
                 sweep_at: 0,
                 hold: None,
             })),
+            successor: tokio::sync::Mutex::default(),
             last_producer_count: AtomicUsize::new(0),
             last_size: AtomicI64::new(0),
             clients: OnceLock::new(),
@@ -195,8 +198,8 @@ impl Replica {
         }
     }
 
-    /// Applies a newer record of the partition. A new leader epoch fails the requests parked in the old one and wakes
-    /// the others.
+    /// Applies a newer record of the partition. Parked requests fail if this replica no longer leads, and a new
+    /// leader epoch wakes the others.
     pub(crate) fn apply(self: &Arc<Self>, partition: &Partition) -> Transition {
         let transition = self.change_role(|state| state.apply(partition, now()));
         // Afterwards, so that a leader steps down before its move ends.

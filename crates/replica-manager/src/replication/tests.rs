@@ -327,6 +327,26 @@ async fn a_new_leaders_log_replaces_what_only_the_old_one_had() {
 }
 
 #[tokio::test]
+async fn a_leader_answers_for_a_batch_of_its_earlier_epoch_only_while_its_log_has_it() {
+    for (other_has_led, wanted) in [(false, ErrorCode::None), (true, ErrorCode::NotLeaderOrFollower)] {
+        let mut cluster = TestCluster::new(2, 1).await;
+        cluster.elect(0, &[0, 1]);
+        assert_eq!(cluster.node(0).produce(batch(&["both"])).await, ErrorCode::None);
+        cluster.node(1).fetchers.stop(PartitionKey::of(&cluster.node(1).replica));
+        let parked = cluster.node(0).replica.append(batch(&["waits"]), Acks::All, true, None).unwrap();
+        if other_has_led {
+            cluster.elect(1, &[1]);
+            assert_eq!(cluster.node(1).produce(batch(&["replaces"])).await, ErrorCode::None);
+            cluster.settle().await;
+        }
+        cluster.elect(0, &[0, 1]);
+        cluster.settle().await;
+        assert_eq!(cluster.node(0).ends(), (parked.end, parked.end));
+        assert_eq!(cluster.node(0).replica.settled(&parked, Instant::now() + TIMEOUT).await, wanted);
+    }
+}
+
+#[tokio::test]
 async fn logs_that_parted_over_several_epochs_become_one() {
     let mut cluster = TestCluster::new(2, 1).await;
     // Each broker leads alone in turn, as after unclean elections, and writes records that the other never sees.
