@@ -35,6 +35,8 @@ const INTERVAL: Duration = Duration::from_secs(5);
 /// The interval is at least this many times as long as the last report took, up to [`LONGEST_INTERVAL`].
 const REST: u32 = 20;
 const LONGEST_INTERVAL: Duration = Duration::from_secs(60);
+/// Shortest interval between two looks at the groups for fetches that are out of range.
+const REFUSAL_PAUSE: Duration = Duration::from_millis(250);
 /// Partitions of groups that are reported one by one: those with the highest lag.
 const MOST_PARTITIONS: usize = 4_000;
 /// As [`MOST_PARTITIONS`], for topics of groups.
@@ -242,7 +244,7 @@ impl GroupLags {
             let (mut interval, mut missed, mut before) =
                 (INTERVAL, Missed::default(), self.coordination.snapshot());
             loop {
-                tokio::time::sleep(interval).await;
+                let at_refusals = self.groups_at_refusals(interval).await;
                 if !self.coordination.has_groups() && self.newest.load().groups.is_empty() {
                     before = self.coordination.snapshot();
                     continue;
@@ -250,7 +252,7 @@ impl GroupLags {
                 let (preparing, began) = (self.preparing().await, Instant::now());
                 let measure = self.measure(move |groups, measurement, known| {
                     let report = report(groups, measurement, known);
-                    measurement.count_missed((&before, groups), &mut missed);
+                    measurement.count_missed((&before, &at_refusals, groups), &mut missed);
                     (
                         LagReport { missed: missed.totals(clock::monotonic_ms()), ..report },
                         missed,
@@ -276,6 +278,21 @@ impl GroupLags {
             }
         };
         shutdown.run_until_cancelled(renewing).await;
+    }
+
+    /// Waits for `interval`. Returns the groups as they were when fetches were out of range: a group can commit, be
+    /// overtaken and jump to the end between two measurements.
+    async fn groups_at_refusals(&self, interval: Duration) -> Vec<Groups> {
+        let mut found = Vec::new();
+        let collect = async {
+            loop {
+                self.partitions.listings.refused.notified().await;
+                found.push(self.coordination.snapshot());
+                tokio::time::sleep(REFUSAL_PAUSE).await;
+            }
+        };
+        let _ = tokio::time::timeout(interval, collect).await;
+        found
     }
 
     async fn preparing(&self) -> BTreeSet<String> {

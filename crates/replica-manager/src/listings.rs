@@ -8,6 +8,7 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use milena_wire::Uuid;
+use tokio::sync::Notify;
 
 const LIFE_MS: i64 = 5 * 60_000;
 /// Of one client in one partition. Monitors list offsets all the time, and never fetch.
@@ -64,6 +65,8 @@ pub struct Listings {
     noted: Mutex<Noted>,
     /// The listings without a fetch, counted by a few bits of their clients. Other clients' fetches take no lock.
     unfetched: [AtomicU32; SLOTS],
+    /// Tells one task that a fetch was out of range.
+    pub refused: Notify,
 }
 
 #[derive(Default)]
@@ -76,7 +79,11 @@ struct Noted {
 
 impl Default for Listings {
     fn default() -> Self {
-        Self { noted: Mutex::default(), unfetched: [const { AtomicU32::new(0) }; SLOTS] }
+        Self {
+            noted: Mutex::default(),
+            unfetched: [const { AtomicU32::new(0) }; SLOTS],
+            refused: Notify::new(),
+        }
     }
 }
 
@@ -100,6 +107,7 @@ impl Listings {
     }
 
     pub fn note_refusal(&self, (topic, index): (Uuid, i32), client: ClientKey, offset: i64, at_ms: i64) {
+        self.refused.notify_one();
         let refusals = &mut self.noted.lock().unwrap().refusals;
         if refusals.len() < MOST_LISTINGS {
             refusals.insert((topic, index, client), (offset, at_ms));

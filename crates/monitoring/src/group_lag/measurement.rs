@@ -107,8 +107,13 @@ impl<'a> Measurement<'a> {
         lags.collect()
     }
 
-    /// Tells `missed` of the groups whose offsets are below a log start, or were `before`. Call it after [`Self::lags`].
-    pub(super) fn count_missed(&mut self, (before, groups): (&Groups, &Groups), missed: &mut Missed) {
+    /// Tells `missed` of the groups whose offsets are below a log start, or were `before` or `between`. Call it after
+    /// [`Self::lags`].
+    pub(super) fn count_missed(
+        &mut self,
+        (before, between, groups): (&Groups, &[Groups], &Groups),
+        missed: &mut Missed,
+    ) {
         let (partitions, now_ms) = (self.partitions, clock::monotonic_ms());
         for group in groups.views() {
             let (mut told, mut clients) = (Vec::new(), None);
@@ -118,8 +123,12 @@ impl<'a> Measurement<'a> {
                 let Some(led) = self.led(id, index, committed).filter(|it| it.log_start > 0) else {
                     continue;
                 };
-                let before =
-                    before.position(group.id(), topic, index).filter(|it| *it >= 0).unwrap_or(committed);
+                let earlier = |then: &Groups| then.position(group.id(), topic, index).filter(|it| *it >= 0);
+                let before = match earlier(before) {
+                    before if before == Some(committed) || committed < led.log_start => before,
+                    before => between.iter().filter_map(earlier).rfind(|it| *it < led.log_start).or(before),
+                };
+                let before = before.unwrap_or(committed);
                 if before.min(committed) >= led.log_start {
                     continue;
                 }
