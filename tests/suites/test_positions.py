@@ -11,11 +11,11 @@ from pathlib import Path
 import pytest
 from confluent_kafka import Consumer, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, ConfigResource
-from harness import mirrors, wire
+from harness import mirrors, tiers, wire
 from harness.broker import KIND, Broker
 from harness.cluster import Cluster
 from harness.commands import run
-from harness.mirrors import create, write
+from harness.mirrors import Mirror, create, write
 from harness.monitoring import PATIENT, findings, milena, milena_json, scrape, tool, values, with_http
 from harness.plain_consumers import consuming
 from harness.waiting import LIMIT, until
@@ -207,6 +207,23 @@ def test_short_runs_of_an_overtaken_group_are_counted_and_a_purge_after_a_commit
     assert missed(node, f"{topic}-purged") == missed(node, f"{topic}-new") == []
 
 
+def test_commit_deletion_and_jump_between_two_measurements_are_told(node: Broker, topic: str) -> None:
+    create(node, topic)
+    for nth in range(3):
+        group, first = f"{topic}-{nth}", 100 * nth
+        write(node, topic, *range(100), **{"linger.ms": 0})
+        mirrors.commit(node, group, topic, first + 10)
+        assert mirrors.delete_records(node, topic, first + 50) == 0
+        settings = {"bootstrap.servers": node.address, "group.id": group, "enable.partition.eof": True}
+        with contextlib.closing(Consumer(settings)) as consumer:
+            consumer.subscribe([topic])
+            assert consumer.poll(LIMIT).error()
+            consumer.commit(offsets=[TopicPartition(topic, 0, first + 100)], asynchronous=False)
+    for nth in range(3):
+        told = [f"{topic}-0 from {100 * nth + 10} to {100 * nth + 100}"]
+        until(lambda nth=nth, told=told: told[0] in missed(node, f"{topic}-{nth}"))
+
+
 def expire(node: Broker, group: str, topic: str, at: int) -> None:
     """This version of the request names its own retention."""
     topics = [{"name": topic, "partitions": [{"partition_index": 0, "committed_offset": at}]}]
@@ -226,6 +243,53 @@ def test_expired_group_goes_on_where_it_was_unless_it_was_deleted(node: Broker, 
     with consuming(client, node.address, topic) as consumer:
         consumer.wait_read(["unread"])
     assert consumer.values == ["unread"]
+
+
+@pytest.mark.parametrize("way", ["failover", *(pytest.param(it, marks=pytest.mark.full) for it in ("promote", "restore"))])
+def test_positions_that_no_list_shows_reach_the_next_cluster(tmp_path: Path, way: str) -> None:
+    def run_to_end(broker: Broker, group: str, partitions: int = 1) -> list[str]:
+        settings = {"bootstrap.servers": broker.address, "group.id": group, "enable.partition.eof": True}
+        read = []
+        with contextlib.closing(Consumer(settings)) as consumer:
+            consumer.subscribe(["t"])
+            while partitions:
+                if (record := consumer.poll(LIMIT)).error():
+                    partitions -= 1
+                else:
+                    read.append(record.value().decode())
+        return sorted(read)
+
+    def followed() -> None:
+        since = time.monotonic()
+        mirror.wait(lambda it: ((it["supervision"] or {}).get("offsets_age_seconds") or LIMIT) < time.monotonic() - since - 1)
+
+    store = tiers.in_folder(tmp_path / "store") | tiers.BACKUP if way == "restore" else {}
+    with Broker(tmp_path / "old", EAGER | store) as old, Broker(tmp_path / "new", store) as new:
+        create(old, "t")
+        write(old, "t", "a", "b")
+        mirror = Mirror(new)
+        if way != "restore":
+            mirror.create(old.address)
+        for group in ("expired", "stopped", "assigning"):
+            mirrors.commit(old, group, "t", 1)
+        assert [run_to_end(old, it) for it in ("stopped", "quiet")] == [["b"], []]
+        expire(old, "deleted", "t", 1)
+        way == "restore" or followed()
+        expire(old, "expired", "t", 1)
+        tool(old, "group delete deleted")
+        write(old, "t", "c")
+        if way == "restore":
+            tiers.backed_up(old)
+            said = milena(new, "cluster", "restore", "--from", store["milena.tier.store"]).stderr
+        else:
+            way == "promote" or followed()
+            said = mirror.run(way).stderr
+        assert ("They commit as assigning\n" in said) == (way != "promote"), said
+        assert {name for name, it in groups(new).items() if it["lag"]} == {"stopped", "assigning"}
+        tool(new, "topic alter t -p 2")
+        write(new, "t", "d", partition=1)
+        read = {it: run_to_end(new, it, 2) for it in ("expired", "stopped", "quiet", "deleted")}
+        assert read == {"expired": ["b", "c"], "stopped": ["c", "d"], "quiet": ["c", "d"], "deleted": []}
 
 
 def test_deleted_records_stay_in_the_lag_and_count_up_to_where_the_group_goes_on(node: Broker, topic: str) -> None:

@@ -13,7 +13,7 @@ use milena_tool_common::output::{complain, printable};
 /// Longest that the search delays the end of a command.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Warns of groups whose offsets in these topics are missing, or lie below the log start.
+/// Warns of groups whose offsets in these topics are missing or lie below the log start, and names those without members.
 pub(crate) async fn warn(client: &Client, topics: BTreeSet<&str>) {
     if !matches!(tokio::time::timeout(TIMEOUT, search(client, topics)).await, Ok(Ok(()))) {
         complain!("warning: not all groups could be checked for offsets that are missing or deleted");
@@ -23,10 +23,12 @@ pub(crate) async fn warn(client: &Client, topics: BTreeSet<&str>) {
 async fn search(client: &Client, names: BTreeSet<&str>) -> Outcome {
     let shares = share_offsets::groups(client).await?;
     let all = topics::describe_all(client).await?;
-    for group in groups::list(client, &[], &[]).await?.into_iter().map(|it| it.id) {
-        let kind = if shares.contains(&group) { OffsetKind::ShareStart } else { OffsetKind::Committed };
-        let (next, group) = (kind.read(client, &group).await?, printable(&group));
+    let mut assigning = Vec::new();
+    for groups::Listing { id, protocol, .. } in groups::list(client, &[], &[]).await? {
+        let kind = if shares.contains(&id) { OffsetKind::ShareStart } else { OffsetKind::Committed };
+        let (next, group) = (kind.read(client, &id).await?, printable(&id));
         let partitions = Vec::from_iter(next.keys().filter(|it| names.contains(&*it.topic)).cloned());
+        assigning.extend((protocol.is_empty() && !partitions.is_empty()).then(|| group.to_string()));
         // A copy on a full disk follows the source's deletions before the offsets of groups have passed them.
         for (partition, start) in offsets::all_at(client, &partitions, at::EARLIEST).await? {
             if let Some(first) = next[&partition].filter(|it| (0..start).contains(it)) {
@@ -47,6 +49,13 @@ async fn search(client: &Client, names: BTreeSet<&str>) -> Outcome {
                 "warning: group {group} has no offset in {lacking}, so auto.offset.reset decides there"
             );
         }
+    }
+    if !assigning.is_empty() {
+        complain!(
+            "note: consumers that assign their own partitions keep their positions, and can skip new records; restart \
+             them before the producers. They commit as {}",
+            some_of(assigning)
+        );
     }
     Ok(())
 }

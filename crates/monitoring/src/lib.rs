@@ -13,5 +13,6 @@ mod reporting;
 mod tiers;
 pub mod traffic;
 mod undo;
+mod unlisted;
 mod usage;
 mod zones;

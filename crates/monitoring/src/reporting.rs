@@ -29,7 +29,7 @@ use milena_wire::describe_cluster::{DescribeClusterRequest, DescribeClusterRespo
 use super::group_lag::PartitionLag;
 use super::http::exposition::Scrape;
 use super::http::metrics;
-use super::{host, merging, mirrors, probes, quorum_check, tiers, traffic, undo, usage, zones};
+use super::{host, merging, mirrors, probes, quorum_check, tiers, traffic, undo, unlisted, usage, zones};
 use crate::monitor::BrokerMonitor;
 
 /// Longest query that is read. That of a new mirror may hold a whole truststore.
@@ -96,7 +96,7 @@ impl Query {
     fn permission(&self) -> Permission {
         use ReportQuery::{
             Brokers, ConfiguredTopics, Events, Host, Lag, Metrics, Mirror, Probes, Registry, Tier, TopicLags,
-            Traffic, Undo, Verify, Zones,
+            Traffic, Undo, UnlistedOffsets, Verify, Zones,
         };
         match self {
             // Like ListPartitionReassignments and DescribeQuorum, which name the same partitions and nodes.
@@ -108,9 +108,9 @@ impl Query {
             Self::Merge(..) => Permission::PerResource,
             // It reads every disk at full speed.
             Self::Report(Verify(_)) => Permission::AlterCluster,
-            Self::Report(Lag(_) | TopicLags | ConfiguredTopics | Registry(_) | Undo(_)) => {
-                Permission::PerResource
-            }
+            Self::Report(
+                Lag(_) | TopicLags | ConfiguredTopics | Registry(_) | Undo(_) | UnlistedOffsets(_),
+            ) => Permission::PerResource,
             Self::Report(Mirror(request)) if !matches!(**request, MirrorRequest::Status(_)) => {
                 Permission::AlterCluster
             }
@@ -241,6 +241,10 @@ async fn report(
             serde_json::to_vec(&monitor.group_lags.now(group, |lag| shows_all || shows_lag(lag)).await)
         }
         ReportQuery::TopicLags => serde_json::to_vec(&monitor.group_lags.by_topic(shows_lag).await),
+        ReportQuery::UnlistedOffsets(after) => {
+            let (groups, image) = (services.coordination.snapshot(), services.cluster.view.image());
+            serde_json::to_vec(&unlisted::page((&groups, &image), after.as_deref(), describes))
+        }
         ReportQuery::ConfiguredTopics => {
             let image = services.cluster.view.image();
             let names = image.topics().map(|topic| &*topic.name).filter(|name| {

@@ -16,6 +16,7 @@ pub mod tiers;
 mod tokens;
 pub mod transfer;
 pub mod undo;
+pub mod unlisted;
 pub mod usage;
 pub mod verification;
 pub mod words;
@@ -47,6 +48,8 @@ pub enum ReportQuery {
     Metrics,
     /// A list of [`TopicLag`].
     TopicLags,
+    /// An [`unlisted::UnlistedPage`] of the groups after this id.
+    UnlistedOffsets(Option<String>),
     /// A [`TrafficReport`].
     Traffic,
     /// The names of the topics that have settings of their own.

@@ -5,6 +5,8 @@ use std::time::Duration;
 
 use milena_cluster::raft_status;
 use milena_config::TopicConfig;
+use milena_group::OffsetKind;
+use milena_levels::Level;
 use milena_metadata::decide::{Decision, tiers};
 use milena_metadata::records::TierFolderRemoved;
 use milena_metadata::{Image, Resource, Topic};
@@ -117,6 +119,7 @@ impl TierManager {
             partition,
             offset,
             metadata,
+            ..Default::default()
         };
         let starts = match &self.shares {
             Some(shares) => shares.start_offsets().await?,
@@ -128,12 +131,23 @@ impl TierManager {
             .collect();
         let this = Arc::clone(self);
         let (backup, image) = task::blocking(move || {
-            let offsets =
-                Vec::from_iter(this.groups().all_offsets().map(|(group, topic, _, partition, it)| {
-                    offset(group, topic.0, partition, it.offset, it.metadata.clone())
-                }));
-            let image = this.image();
-            let has_earlier = this.groups().earlier_count() > 0;
+            let (groups, image) = (this.groups(), this.image());
+            let mut offsets = Vec::from_iter(groups.all_offsets().map(|(group, topic, _, partition, it)| {
+                offset(group, topic.0, partition, it.offset, it.metadata.clone())
+            }));
+            if image.level() >= Level::DURABLE {
+                for group in groups.unlisted_groups(None) {
+                    offsets.extend(groups.unlisted_offsets(group).into_iter().map(|(kind, it)| {
+                        GroupOffset {
+                            is_expired: kind == OffsetKind::Expired,
+                            is_start: kind == OffsetKind::Start,
+                            ..offset(group, it.topic_id.0, it.partition, it.offset, it.metadata)
+                        }
+                    }));
+                }
+                offsets.iter_mut().for_each(|it| it.subscribes = groups.subscribes(&it.group));
+            }
+            let has_earlier = groups.earlier_count() > 0;
             let left_out =
                 Vec::from_iter(has_earlier.then(|| milena_transfer::Kind::EarlierOffsets.name().to_owned()));
             (Backup::of(&image, &this.cluster.settings(), this.has_authorizer, offsets, left_out), image)

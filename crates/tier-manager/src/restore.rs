@@ -4,13 +4,14 @@ use std::collections::BTreeSet;
 
 use milena_cluster::Explained;
 use milena_group::{Command, OffsetKind, OffsetToCommit, TopicId};
+use milena_levels::Level;
 use milena_metadata::decide::{Decision, tiers};
 use milena_metadata::{Image, Record, Refusal};
 use milena_registry_manager::ImportError;
 use milena_reports::tiers::{RestoreOptions, Restored, RestoredPartition};
 use milena_server_common::clock;
 use milena_tier::restore::Restore;
-use milena_tier::survey::Survey;
+use milena_tier::survey::{Position, Survey};
 use milena_tier::{TierError, keys};
 use milena_transfer::{Kind, Plan, TransferOutcome};
 use milena_wire::{ErrorCode, Uuid};
@@ -29,6 +30,8 @@ const TIMEOUT_MS: i32 = 15_000;
 struct OffsetCommands {
     share_starts: Vec<Command>,
     committed: Vec<Command>,
+    /// The groups that subscribe.
+    subscribers: BTreeSet<String>,
 }
 
 impl TierManager {
@@ -164,6 +167,8 @@ impl TierManager {
         self.create_topics(restore).await?;
         self.store_offsets(&offsets.share_starts).await?;
         self.store_offsets(&offsets.committed).await?;
+        let notes = self.groups().subscriber_commands(offsets.subscribers.iter().map(String::as_str));
+        self.store_offsets(&notes).await?;
         self.until_applied_everywhere().await;
         info!(
             from = keys::text(restore.source),
@@ -202,11 +207,16 @@ impl TierManager {
     /// A group that is in use here keeps its own offsets, and is named in the plan.
     fn offset_commands(&self, survey: &Survey, plan: &mut Plan) -> OffsetCommands {
         let (groups, mut offsets, mut used) = (self.groups(), Vec::new(), BTreeSet::new());
+        let (keeps_unlisted, mut subscribers) = (self.image().level() >= Level::DURABLE, BTreeSet::new());
         for it in survey.positions.iter().cloned() {
-            let (topic_id, kind) = (
-                TopicId(it.topic.0.0),
-                if it.is_share { OffsetKind::ShareStart } else { OffsetKind::Committed },
-            );
+            let topic_id = TopicId(it.topic.0.0);
+            let kind = match it {
+                Position { is_share: true, .. } => OffsetKind::ShareStart,
+                Position { is_expired: true, .. } if keeps_unlisted => OffsetKind::Expired,
+                Position { is_start: true, .. } if keeps_unlisted => OffsetKind::Start,
+                _ => OffsetKind::Committed,
+            };
+            subscribers.extend((it.subscribes && keeps_unlisted).then(|| it.group.clone()));
             let offset = OffsetToCommit {
                 topic_id,
                 topic: it.topic.1,
@@ -229,7 +239,7 @@ impl TierManager {
         let (shares, others) = offsets.into_iter().partition(|(_, kind, _)| *kind == OffsetKind::ShareStart);
         let mut committed = groups.copy_commands(now_ms, others);
         committed.push(Command::release_copies(now_ms, &topics));
-        OffsetCommands { share_starts: groups.copy_commands(now_ms, shares), committed }
+        OffsetCommands { share_starts: groups.copy_commands(now_ms, shares), committed, subscribers }
     }
 
     /// A broker that is late refuses clients for a moment, so that is no error.

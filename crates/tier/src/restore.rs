@@ -139,7 +139,8 @@ impl Restore {
     pub(crate) fn plan(&self, image: &Image, target: &Target, schemas: Part) -> Plan {
         let (stored, details) = (&self.backup.0, self.backup.0.details.as_ref());
         let groups = |offsets: &[GroupOffset]| {
-            Part::Read(BTreeSet::from_iter(offsets.iter().map(|it| &it.group)).len())
+            let listed = offsets.iter().filter(|it| !it.is_expired && !it.is_start);
+            Part::Read(BTreeSet::from_iter(listed.map(|it| &it.group)).len())
         };
         let mut source = ClusterState::new(
             Access::of(stored.has_authorizer, details.is_some_and(|it| it.allows_everyone)),

@@ -762,7 +762,7 @@ pub struct ReplacedPositions {
     #[prost(bool, tag = "4")]
     pub has_commit: bool,
 }
-/// What a group gets back if it returns. Stored under `e/<group id>`. Level 15, as are the next five messages.
+/// What a group gets back if it returns. Stored under `e/<group id>`. Level 15, as are the next six messages.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ExpiredOffsets {
     /// Log index of the latest expiry.
@@ -776,6 +776,9 @@ pub struct ExpiredOffsets {
     /// Sorted by id.
     #[prost(message, repeated, tag = "4")]
     pub topics: ::prost::alloc::vec::Vec<ExpiredTopic>,
+    /// They are another cluster's, and go when they go there.
+    #[prost(bool, tag = "5")]
+    pub is_copy: bool,
 }
 /// The lists have one entry for each partition, in ascending order.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -803,6 +806,12 @@ pub struct ReviveOffsets {
     pub time_ms: i64,
     #[prost(bytes = "bytes", repeated, tag = "3")]
     pub topic_ids: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+}
+/// The groups have had members that subscribe, in the cluster from which their offsets come.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct NoteSubscribers {
+    #[prost(string, repeated, tag = "1")]
+    pub groups: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// Gives these groups offset 0 in the new partitions of topics that they read.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -838,7 +847,7 @@ pub struct DropStarts {
 pub struct Command {
     #[prost(
         oneof = "command::Kind",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 20, 21, 22, 23, 24, 25, 26, 27"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30"
     )]
     pub kind: ::core::option::Option<command::Kind>,
 }
@@ -889,7 +898,7 @@ pub mod command {
         #[prost(message, tag = "23")]
         ReplaceTopic(super::ReplaceTopic),
         /// Where members began, for partitions without an offset. Only group and offsets of an item count. Level 15, as are
-        /// the next three.
+        /// all later ones.
         #[prost(message, tag = "24")]
         StoreStarts(super::CommitBatch),
         #[prost(message, tag = "25")]
@@ -898,6 +907,14 @@ pub mod command {
         AddPartitions(super::AddPartitions),
         #[prost(message, tag = "27")]
         ReviveOffsets(super::ReviveOffsets),
+        /// As copy_offsets_to_empty, but the offsets become `ExpiredOffsets`. A negative one removes its copy.
+        #[prost(message, tag = "28")]
+        CopyExpired(super::CommitBatch),
+        /// The same for the starts of groups that have never committed.
+        #[prost(message, tag = "29")]
+        CopyStarts(super::CommitBatch),
+        #[prost(message, tag = "30")]
+        NoteSubscribers(super::NoteSubscribers),
     }
 }
 /// The phases that survive a change of coordinator. PreparingRebalance is not one: after a failover it is

@@ -23,6 +23,14 @@ impl Command {
         time_ms: i64,
         groups: impl IntoIterator<Item = (String, Vec<OffsetToCommit>)>,
     ) -> Self {
+        Self::copy(Kind::CopyOffsets, time_ms, groups)
+    }
+
+    pub(crate) fn copy(
+        kind: fn(stored::CommitBatch) -> Kind,
+        time_ms: i64,
+        groups: impl IntoIterator<Item = (String, Vec<OffsetToCommit>)>,
+    ) -> Self {
         let offset = |OffsetToCommit { topic_id, topic, partition, offset, leader_epoch, metadata }| {
             stored::OffsetToCommit {
                 topic_id: topic_id.to_stored(),
@@ -38,7 +46,7 @@ impl Command {
             offsets: offsets.into_iter().map(offset).collect(),
             ..Default::default()
         });
-        Self(Kind::CopyOffsets(stored::CommitBatch { leader_time_ms: time_ms, items: items.collect() }))
+        Self(kind(stored::CommitBatch { leader_time_ms: time_ms, items: items.collect() }))
     }
 
     /// Extends [`Self::copy_offsets`] to the groups of [`Groups::takes_copies_if_empty`].

@@ -89,6 +89,10 @@ impl ExpiredGroups {
         self.by_id.contains_key(group)
     }
 
+    pub fn get(&self, group: &str) -> Option<&ExpiredOffsets> {
+        self.by_id.get(group).map(Arc::as_ref)
+    }
+
     pub fn offset(&self, group: &str, id: TopicId, partition: i32) -> Option<i64> {
         let topic = self.by_id.get(group)?.topic(id)?;
         topic.offsets.get(topic.partitions.binary_search(&partition).ok()?).copied()
@@ -140,7 +144,7 @@ impl ExpiredGroups {
         if places.is_empty() {
             return;
         }
-        let mut kept = self.by_id.get(group).map(|it| ExpiredOffsets::clone(it)).unwrap_or_default();
+        let mut kept = self.get(group).cloned().unwrap_or_default();
         let mut all = kept.unpack();
         for &(id, partition) in places {
             let (Some(topic), Some(it)) = (entry.offsets.get(&id), entry.committed(id, partition)) else {
@@ -152,7 +156,7 @@ impl ExpiredGroups {
             );
         }
         all.retain(|_, it| it.offset >= 0);
-        kept.index = index;
+        (kept.index, kept.is_copy) = (index, false);
         kept.had_members |= entry.membership.had_consumers();
         kept.has_commits |= entry.has_commits();
         self.set(group, kept.with(all), changes);
@@ -187,7 +191,7 @@ impl ExpiredGroups {
     }
 
     pub fn set(&mut self, group: &str, next: Option<ExpiredOffsets>, changes: &mut Changes) {
-        if self.by_id.get(group).map(Arc::as_ref) == next.as_ref() {
+        if self.get(group) == next.as_ref() {
             return;
         }
         let id = Arc::<str>::from(group);
@@ -210,7 +214,7 @@ impl ExpiredOffsets {
         self.topics.get(self.topics.binary_search_by_key(&id, ExpiredTopic::id).ok()?)
     }
 
-    fn unpack(&self) -> Offsets {
+    pub(super) fn unpack(&self) -> Offsets {
         let mut all = Offsets::new();
         for it in &self.topics {
             let offsets = it.partitions.iter().zip(&it.offsets).zip(&it.leader_epochs);
@@ -224,7 +228,7 @@ impl ExpiredOffsets {
     }
 
     /// The same with other offsets; `None` without any.
-    fn with(&self, all: Offsets) -> Option<Self> {
+    pub(super) fn with(&self, all: Offsets) -> Option<Self> {
         let pack = |(id, all): (TopicId, Vec<OffsetToCommit>)| {
             let has_metadata = all.iter().any(|it| !it.metadata.is_empty());
             ExpiredTopic {
@@ -253,7 +257,7 @@ impl ExpiredTopic {
     }
 }
 
-fn unpacked(
+pub(super) fn unpacked(
     (topic_id, topic, partition): (TopicId, &str, i32),
     offset: i64,
     leader_epoch: i32,

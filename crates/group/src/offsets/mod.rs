@@ -21,3 +21,4 @@ pub(crate) mod replaced;
 pub(crate) mod sorted;
 pub(crate) mod starts;
 pub(crate) mod topic_sweep;
+mod unlisted;

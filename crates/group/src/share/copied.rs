@@ -21,6 +21,10 @@ pub enum OffsetKind {
     Committed,
     /// It is the start offset of a share group, which has no leader epoch and no metadata.
     ShareStart,
+    /// It has expired, and comes back if the group does.
+    Expired,
+    /// The group has never committed, and a member has begun there.
+    Start,
 }
 
 impl Groups {
@@ -38,6 +42,7 @@ impl Groups {
         match kind {
             OffsetKind::ShareStart => self.takes_share_starts(group, topic),
             OffsetKind::Committed => self.takes_copies(group, topic),
+            OffsetKind::Expired | OffsetKind::Start => self.takes_copies_if_empty(group, topic),
         }
     }
 
@@ -47,6 +52,7 @@ impl Groups {
             OffsetKind::ShareStart => self
                 .share_start(group, it.topic_id, it.partition)
                 .is_some_and(|start| start.from == StartFrom::Offset(it.offset)),
+            OffsetKind::Expired | OffsetKind::Start => self.has_unlisted_copy(group, it),
             OffsetKind::Committed => self.offset(group, it.topic_id, it.partition).is_some_and(|stored| {
                 (stored.offset, stored.leader_epoch, &stored.metadata)
                     == (it.offset, it.leader_epoch, &it.metadata)
@@ -62,17 +68,23 @@ impl Groups {
     ) -> Vec<Command> {
         let (mut offsets, mut commands) = (offsets.into_iter().peekable(), Vec::new());
         while offsets.peek().is_some() {
-            let (mut groups, mut shares, mut bytes) =
-                (BTreeMap::<_, Vec<_>>::new(), BTreeMap::<_, Vec<_>>::new(), 0);
+            let [mut committed, mut expired, mut starts] = [const { BTreeMap::<_, Vec<_>>::new() }; 3];
+            let (mut shares, mut bytes) = (BTreeMap::<_, Vec<_>>::new(), 0);
             while let Some((group, kind, it)) = offsets.next_if(|_| bytes < COMMAND_BYTES) {
                 bytes += group.len() + it.topic.len() + it.metadata.len() + 48;
-                if kind == OffsetKind::Committed {
-                    groups.entry(group).or_default().push(it);
-                } else if self.takes_share_starts(&group, it.topic_id) {
-                    shares.entry(group).or_default().push((it.topic_id, it.partition, it.offset));
+                match kind {
+                    OffsetKind::Committed => committed.entry(group).or_default().push(it),
+                    OffsetKind::Expired => expired.entry(group).or_default().push(it),
+                    OffsetKind::Start => starts.entry(group).or_default().push(it),
+                    OffsetKind::ShareStart if self.takes_share_starts(&group, it.topic_id) => {
+                        shares.entry(group).or_default().push((it.topic_id, it.partition, it.offset));
+                    }
+                    OffsetKind::ShareStart => {}
                 }
             }
-            commands.extend((!groups.is_empty()).then(|| Command::copy_offsets(time_ms, groups)));
+            let kinds: [fn(_) -> _; _] = [Kind::CopyOffsets, Kind::CopyExpired, Kind::CopyStarts];
+            let copies = kinds.into_iter().zip([committed, expired, starts]).filter(|it| !it.1.is_empty());
+            commands.extend(copies.map(|(kind, groups)| Command::copy(kind, time_ms, groups)));
             commands.extend(shares.into_iter().map(|(group, altered)| {
                 Command(Kind::ChangeShareOffsets(
                     ChangeShareOffsets { group, creates_group: true, altered, deleted: Vec::new() }

@@ -228,7 +228,12 @@ fn render_command(command: &Command) -> String {
         Kind::ReviveOffsets(it) => format!("revive offsets of {}", it.group),
         Kind::EmptyGroup(it) => format!("empty {}", it.group),
         Kind::DeleteGroup(it) => format!("delete {}", it.group),
-        Kind::CopyOffsets(_) | Kind::CopyOffsetsToEmpty(_) | Kind::ReleaseCopies(_) => {
+        Kind::CopyOffsets(_)
+        | Kind::CopyOffsetsToEmpty(_)
+        | Kind::CopyExpired(_)
+        | Kind::CopyStarts(_)
+        | Kind::NoteSubscribers(_)
+        | Kind::ReleaseCopies(_) => {
             unreachable!("only a mirror proposes it")
         }
         Kind::CommitBatch(it) => {

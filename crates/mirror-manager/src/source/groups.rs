@@ -8,6 +8,8 @@ use futures_util::{StreamExt, stream};
 use milena_client::{Error, Target};
 use milena_group::OffsetKind;
 use milena_metadata::mirror::NameFilter;
+use milena_reports::ReportQuery;
+use milena_reports::unlisted::UnlistedPage;
 use milena_wire::ErrorCode;
 use milena_wire::describe_share_group_offsets::{
     DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsRequestGroup,
@@ -35,6 +37,16 @@ pub(crate) struct SourceGroups {
     pub(crate) refused: BTreeSet<String>,
     /// A group of which some offsets could not be read now: a transaction is committing them, or it is moving.
     pub(crate) unsettled: Option<String>,
+    /// The groups that have had members which subscribe.
+    pub(crate) subscribers: BTreeSet<String>,
+    /// `None` if they were not read.
+    pub(crate) unlisted: Option<Unlisted>,
+}
+
+/// The expired offsets and starts of the groups after an id.
+pub(crate) struct Unlisted {
+    pub(crate) after: Option<String>,
+    pub(crate) page: UnlistedPage,
 }
 
 #[derive(Default)]
@@ -64,6 +76,28 @@ impl Source {
             self.add_group(name, &mut found).await?;
         }
         Ok(found)
+    }
+
+    /// Adds up to this many pages of unlisted offsets, from the group after `after` on.
+    pub(crate) async fn add_unlisted(
+        &self,
+        filter: &NameFilter,
+        (after, pages): (Option<String>, usize),
+        found: &mut SourceGroups,
+    ) -> Result<(), MirrorError> {
+        let mut page = UnlistedPage { groups: Vec::new(), last: after.clone() };
+        for _ in 0..pages {
+            let query = ReportQuery::UnlistedOffsets(page.last.take());
+            let Some(UnlistedPage { groups, last }) = self.report(&query).await? else { return Ok(()) };
+            page.groups.extend(groups.into_iter().filter(|it| filter.matches(&it.id)));
+            page.last = last;
+            if page.last.is_none() {
+                break;
+            }
+        }
+        found.subscribers.extend(page.groups.iter().filter(|it| it.subscribes).map(|it| it.id.clone()));
+        found.unlisted = Some(Unlisted { after, page });
+        Ok(())
     }
 
     /// Asks every broker for the stable offsets of one group.
@@ -143,6 +177,9 @@ impl Source {
                 let name = group.group_id.to_string();
                 let is_share = group.group_type.eq_ignore_ascii_case("share");
                 let has_members = !["Empty", "Dead", ""].contains(&&*group.group_state);
+                if ["consumer", "streams"].contains(&&*group.protocol_type) {
+                    found.subscribers.insert(name.clone());
+                }
                 questions.push(async move {
                     let (kind, answer) = match is_share {
                         true => (OffsetKind::ShareStart, self.share_starts_at(broker, &name).await),

@@ -6,6 +6,7 @@ use milena_registry::transfer::{Exported, Item, Page};
 use milena_reports::ReportQuery;
 use milena_reports::registry::{RegistryRequest, RegistryResponse};
 use milena_wire::describe_cluster::DescribeClusterRequest;
+use serde::de::DeserializeOwned;
 
 use super::Source;
 use crate::error::MirrorError;
@@ -73,12 +74,16 @@ impl Source {
     }
 
     async fn registry(&self, target: &str) -> Result<Option<RegistryResponse>, MirrorError> {
-        let report_query = to_json(&ReportQuery::Registry(RegistryRequest::new("GET", target, ""))).into();
-        match self
-            .client
-            .send_once(Target::Any, DescribeClusterRequest { report_query, ..Default::default() }, i16::MAX)
-            .await
-        {
+        self.report(&ReportQuery::Registry(RegistryRequest::new("GET", target, ""))).await
+    }
+
+    /// `None` from a source that does not know the query, as Apache Kafka.
+    pub(super) async fn report<T: DeserializeOwned>(
+        &self,
+        query: &ReportQuery,
+    ) -> Result<Option<T>, MirrorError> {
+        let request = DescribeClusterRequest { report_query: to_json(query).into(), ..Default::default() };
+        match self.client.send_once(Target::Any, request, i16::MAX).await {
             Err(Error::NoCommonVersion { .. }) => Ok(None),
             answer => Ok(serde_json::from_slice(&answer?.report).ok()),
         }

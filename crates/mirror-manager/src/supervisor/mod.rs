@@ -9,6 +9,7 @@ mod offsets;
 mod point;
 mod promotion;
 mod topics;
+mod unlisted;
 mod used_groups;
 
 use std::collections::BTreeMap;
@@ -73,6 +74,8 @@ struct Supervisor<'a> {
     refused: LeftOut,
     /// Offsets that wait for the copies.
     round: Option<Round>,
+    /// The last group whose unlisted offsets a round has had.
+    unlisted_after: Option<String>,
     /// The groups that took no offsets in the last round.
     used_groups: BTreeMap<String, UsedGroup>,
     promotion: Option<Promotion>,
@@ -99,6 +102,7 @@ pub(crate) async fn run(manager: &MirrorManager, running: &Running) {
             survey: Survey::default(),
             refused: LeftOut::new(),
             round: None,
+            unlisted_after: None,
             used_groups: BTreeMap::new(),
             promotion: None,
             search: PointSearch::default(),
@@ -176,7 +180,10 @@ impl Supervisor<'_> {
         }
         // The groups are read before the topics, so that no offset is taken for a topic that was created anew meanwhile.
         let read_at = Instant::now();
-        let groups = source.groups(&mirror.groups).await;
+        let mut groups = source.groups(&mirror.groups).await;
+        if let Ok(groups) = &mut groups {
+            self.add_unlisted((&source, &mirror), false, groups).await?;
+        }
         if let Ok(groups) = &groups
             && is_slow_due
             && mirror.state.is_copying()
@@ -188,13 +195,15 @@ impl Supervisor<'_> {
         let replaced = self.sync_topics(&source, &mirror).await?;
         let mut groups = groups?;
         groups.groups.values_mut().for_each(|it| it.topics.retain(|name, _| !replaced.contains(name)));
+        groups.unlisted.take_if(|_| !replaced.is_empty());
         let unread =
             groups.unsettled.iter().map(|group| format!("group {group}: its offsets cannot be read now"));
         self.observe(|it| it.supervision.left_out.extend(groups.left_out.iter().cloned().chain(unread)));
         self.report_used_groups(&groups);
         self.add_deleted_offsets(&source, &mirror, &mut groups).await?;
         self.begin_round(&source, &groups, read_at).await?;
-        self.publish_offsets().await
+        self.publish_offsets().await?;
+        self.note_subscribers(&groups).await
     }
 
     async fn connect(&mut self, mirror: &Mirror) -> Result<Source, MirrorError> {

@@ -73,10 +73,10 @@ impl Supervisor<'_> {
             MirrorState::is_copying,
         );
         if let Some(found) = &found {
-            // Share groups have no transactions, so their earlier start offsets fit the point. So do deletions.
+            // No transaction has written start offsets, so earlier ones fit the point. So do deletions and expired offsets.
             offsets.extend(self.changed_offsets(&image, groups, MirrorState::is_copying).into_iter().filter(
                 |(group, kind, it)| {
-                    *kind == OffsetKind::ShareStart
+                    *kind != OffsetKind::Committed
                         || (it.offset < 0 && !found.groups.has(group, &it.topic, it.partition))
                 },
             ));
@@ -93,6 +93,7 @@ impl Supervisor<'_> {
             .zip(places)
             .filter_map(|(id, place)| ends.get(&place).map(|end| (id, place, *end)))
             .collect();
+        self.unlisted_after = groups.unlisted.as_ref().and_then(|it| it.page.last.clone());
         let is_settled = groups.unsettled.is_none();
         let is_whole = is_settled && groups.refused.is_empty();
         self.round = Some(Round { offsets, ends, topics, read_at, is_whole, is_settled, point, unsearched });
@@ -206,6 +207,7 @@ impl Supervisor<'_> {
             });
             changed.extend(differing.map(|it| (group.clone(), offsets.kind, it)));
         }
+        changed.extend(self.changed_unlisted(image, source, selects));
         changed
     }
 

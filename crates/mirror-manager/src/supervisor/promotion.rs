@@ -93,6 +93,7 @@ impl Supervisor<'_> {
                 let (groups, read_at) = last_groups.as_ref().expect("an earlier task has read them");
                 self.drop_round();
                 self.store_offsets(self.changed_offsets(&self.manager.image(), groups, is_promoting)).await?;
+                self.note_subscribers(groups).await?;
                 self.observe(|it| it.offsets_read_at = Some(*read_at));
                 Report::Done
             }
@@ -116,6 +117,7 @@ impl Supervisor<'_> {
         if let Some(group) = &groups.unsettled {
             return Ok(Report::Early(format!("the offsets of group {group} cannot be read at the source")));
         }
+        self.add_unlisted((source, mirror), true, &mut groups).await?;
         self.followed.copy_schemas(self.manager, source, None).await;
         self.followed
             .copy_settings(self.manager, &self.manager.image(), (source, mirror, &groups), false)

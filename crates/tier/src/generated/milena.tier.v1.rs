@@ -194,6 +194,14 @@ pub struct GroupOffset {
     pub offset: i64,
     #[prost(string, tag = "5")]
     pub metadata: ::prost::alloc::string::String,
+    /// The group has had members that subscribe. Level 15, as are the next two.
+    #[prost(bool, tag = "6")]
+    pub subscribes: bool,
+    #[prost(bool, tag = "7")]
+    pub is_expired: bool,
+    /// The group has never committed.
+    #[prost(bool, tag = "8")]
+    pub is_start: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct TopicDefault {

@@ -184,7 +184,10 @@ impl Survey {
             offsets_ms: self.offsets_ms,
             partitions: partitions.collect(),
             acls: old.acls().len(),
-            groups: BTreeSet::from_iter(self.positions.iter().map(|it| &it.group)).len(),
+            groups: BTreeSet::from_iter(
+                self.positions.iter().filter(|it| !it.is_expired && !it.is_start).map(|it| &it.group),
+            )
+            .len(),
             missing: plan.phrases(TransferOutcome::LeftOut),
             plan: plan.rows(),
         }

@@ -18,6 +18,11 @@ pub struct Position {
     pub group: String,
     /// Whether it is a share group.
     pub is_share: bool,
+    /// Whether it has had members that subscribe.
+    pub subscribes: bool,
+    pub is_expired: bool,
+    /// Whether it has never committed.
+    pub is_start: bool,
     /// Id and name of the topic.
     pub topic: (Uuid, String),
     pub partition: i32,
@@ -62,6 +67,9 @@ impl Survey {
             self.positions.push(Position {
                 group: group.clone(),
                 is_share,
+                subscribes: last.subscribes,
+                is_expired: last.is_expired,
+                is_start: last.is_start,
                 topic: (id, topic),
                 partition,
                 offset,
