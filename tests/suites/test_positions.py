@@ -2,6 +2,7 @@
 """Consumers with default settings pass no record in silence: docs/internals/positions.md."""
 
 import contextlib
+import json
 import shutil
 import signal
 import time
@@ -315,6 +316,18 @@ def test_deleted_records_stay_in_the_lag_and_count_up_to_where_the_group_goes_on
 
 
 @pytest.mark.full
+def test_reset_says_when_it_does_something_else_than_was_asked(node: Broker, topic: str) -> None:
+    def said(to: object) -> str:
+        return milena(node, "group", "reset-offsets", topic, "--topic", topic, "--to", to).stderr
+
+    create(node, topic)
+    write(node, topic, "a", "b")
+    assert "has had no offsets" in said(1)
+    assert said(2) == ""
+    assert f"outside the log of {topic}-0" in said(5000)
+    assert "for seconds" in said(f"@{int(time.time())}")
+
+
 def test_retention_is_announced_before_it_overtakes_a_group(node: Broker, topic: str) -> None:
     create(node, topic, retention_ms=3_600_000)
     producer, now_ms = Producer({"bootstrap.servers": node.address}), int(time.time() * 1000)
@@ -332,7 +345,7 @@ def test_retention_is_announced_before_it_overtakes_a_group(node: Broker, topic:
 
 @pytest.mark.filterwarnings("ignore:alter_configs has been deprecated")
 @pytest.mark.parametrize("setting", ["cleanup.policy=compact", "retention.ms=-1"])
-def test_omitted_setting_keeps_its_records_until_a_retention_is_named(node: Broker, topic: str, setting: str) -> None:
+def test_omitted_setting_keeps_its_records_until_a_retention_is_named(node: Broker, tmp_path: Path, topic: str, setting: str) -> None:
     names = [topic, f"{topic}-witness"]
     producer, admin = (kind({"bootstrap.servers": node.address}) for kind in (Producer, AdminClient))
     for name in names:
@@ -349,6 +362,10 @@ def test_omitted_setting_keeps_its_records_until_a_retention_is_named(node: Brok
         "retention.ms": "604800000",
     }
     assert "warning" not in milena(node, "topic", "alter", topic, "--set", "retention.bytes=-1").stderr
+    spec = {"topicName": names[1], "config": {"retention.ms": 86_400_000}}
+    manifest = {"apiVersion": "kafka.strimzi.io/v1", "kind": "KafkaTopic", "metadata": {"name": "t"}, "spec": spec}
+    (file := tmp_path / "topic.json").write_text(json.dumps(manifest))
+    assert "will delete up to 10 of the 10 records" in milena(node, "apply", file, "--dry-run", code=3).stderr
     said = milena(node, "topic", "alter", names[1], "--set", "retention.ms=86400000").stderr
     assert "will delete up to 10 of the 10 records" in said
     # Retention passes all topics, twice.

@@ -4,6 +4,7 @@ mod budget;
 mod requests;
 mod state;
 
+use milena_admin::{configs, retention};
 use milena_client::{Client, Error};
 use milena_wire::ErrorCode;
 pub use state::read;
@@ -41,8 +42,22 @@ pub async fn check(
     }
     if findings.mistakes.is_empty() {
         budget::check(client, changes, findings).await?;
+        warn_of_deletions(client, changes, findings).await;
     }
     Ok(())
+}
+
+/// Says how many records the changes of settings will delete.
+async fn warn_of_deletions(client: &Client, changes: &[Change], findings: &mut Findings) {
+    for change in changes {
+        let Action::Configure { topic, edits } = &change.action else { continue };
+        let edits = Vec::from_iter(edits.iter().map(|it| match &it.to {
+            Some(value) => configs::Change::Set(it.name.clone(), value.clone()),
+            None => configs::Change::Unset(it.name.clone()),
+        }));
+        let warning = retention::warning(client, configs::Kind::Topic, topic, &edits).await;
+        findings.warnings.extend(warning.map(|text| Remark { place: change.place.clone(), text }));
+    }
 }
 
 /// Makes the changes, and calls `done` with each that has succeeded. It ends after a request with a refusal.

@@ -10,15 +10,18 @@ use milena_admin::group_offsets::OffsetKind;
 use milena_admin::groups::{self, GroupType};
 use milena_admin::offset_spec::OffsetSpec;
 use milena_admin::partitions::{self, TopicSelection};
-use milena_admin::{TopicPartition, counted, streams};
+use milena_admin::{TopicPartition, counted, some_of, streams};
 use milena_client::Client;
 use milena_tool_common::connection::ConnectionArgs;
-use milena_tool_common::output::{self, Align, Format, Table};
+use milena_tool_common::output::{self, Align, Format, Table, complain, printable};
 use serde::Serialize;
 
 use super::offsets::read_csv;
 use super::undo::Undo;
 use crate::candidates;
+
+/// A lower time is probably one in seconds.
+const SECONDS_BELOW: i64 = 10_000_000_000;
 
 /// Arguments of `milena group reset-offsets`.
 #[derive(Debug, Args)]
@@ -90,6 +93,12 @@ impl ResetArgs {
                 .hint("name the topics with --topic TOPIC"));
         }
         let new = self.plan(&client, kind, &wanted, &old, &of_file).await?;
+        if old.is_empty() {
+            complain!(
+                "note: group {} has had no offsets; check its name if it should",
+                printable(&self.group)
+            );
+        }
         if !self.dry_run {
             kind.write(&client, &self.group, &new).await?;
         }
@@ -166,7 +175,20 @@ impl ResetArgs {
             (None, Some(count)) => wanted.iter().map(|it| shifted(it, count)).collect::<Outcome<Vec<_>>>()?,
             (None, None) => of_file.iter().map(|(it, at)| (it.clone(), OffsetSpec::Exact(*at))).collect(),
         };
-        Ok(partitions::resolve(client, &specs).await?.into_iter().collect())
+        let found = BTreeMap::from_iter(partitions::resolve(client, &specs).await?);
+        let is_outside = |(at, spec): &&(TopicPartition, OffsetSpec)| matches!(spec, OffsetSpec::Exact(asked) if found.get(at) != Some(asked));
+        if let outside @ [_, ..] = &Vec::from_iter(specs.iter().filter(is_outside).map(|it| &it.0))[..] {
+            complain!(
+                "warning: the offset is outside the log of {}, so its start or end is taken",
+                some_of(outside)
+            );
+        }
+        if let Some(OffsetSpec::Timestamp(time @ 1..SECONDS_BELOW)) = self.to {
+            complain!(
+                "warning: @{time} counts milliseconds, and lies in 1970; for seconds, write @{time}000"
+            );
+        }
+        Ok(found)
     }
 }
 
