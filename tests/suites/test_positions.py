@@ -246,7 +246,9 @@ def test_expired_group_goes_on_where_it_was_unless_it_was_deleted(node: Broker, 
     assert consumer.values == ["unread"]
 
 
-@pytest.mark.parametrize("way", ["failover", *(pytest.param(it, marks=pytest.mark.full) for it in ("promote", "restore"))])
+@pytest.mark.parametrize(
+    "way", ["failover", *(pytest.param(it, marks=pytest.mark.full) for it in ("promote", "restore"))]
+)
 def test_positions_that_no_list_shows_reach_the_next_cluster(tmp_path: Path, way: str) -> None:
     def run_to_end(broker: Broker, group: str, partitions: int = 1) -> list[str]:
         settings = {"bootstrap.servers": broker.address, "group.id": group, "enable.partition.eof": True}
@@ -262,7 +264,9 @@ def test_positions_that_no_list_shows_reach_the_next_cluster(tmp_path: Path, way
 
     def followed() -> None:
         since = time.monotonic()
-        mirror.wait(lambda it: ((it["supervision"] or {}).get("offsets_age_seconds") or LIMIT) < time.monotonic() - since - 1)
+        mirror.wait(
+            lambda it: ((it["supervision"] or {}).get("offsets_age_seconds") or LIMIT) < time.monotonic() - since - 1
+        )
 
     store = tiers.in_folder(tmp_path / "store") | tiers.BACKUP if way == "restore" else {}
     with Broker(tmp_path / "old", EAGER | store) as old, Broker(tmp_path / "new", store) as new:
@@ -345,7 +349,9 @@ def test_retention_is_announced_before_it_overtakes_a_group(node: Broker, topic:
 
 @pytest.mark.filterwarnings("ignore:alter_configs has been deprecated")
 @pytest.mark.parametrize("setting", ["cleanup.policy=compact", "retention.ms=-1"])
-def test_omitted_setting_keeps_its_records_until_a_retention_is_named(node: Broker, tmp_path: Path, topic: str, setting: str) -> None:
+def test_omitted_setting_keeps_its_records_until_a_retention_is_named(
+    node: Broker, tmp_path: Path, topic: str, setting: str
+) -> None:
     names = [topic, f"{topic}-witness"]
     producer, admin = (kind({"bootstrap.servers": node.address}) for kind in (Producer, AdminClient))
     for name in names:

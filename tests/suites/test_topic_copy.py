@@ -339,7 +339,10 @@ class Load(contextlib.ExitStack):
         assert wanted - {(key, number) for key, each in found.items() for _, number in each} == set()
         for key, each in found.items():
             name, numbers = key.partition("-")[0], [it[1] for it in each]
-            assert len({it[0] for it in each}) == 1 and (name == may_repeat or len(set(numbers)) == len(numbers)), (key, each)
+            assert len({it[0] for it in each}) == 1 and (name == may_repeat or len(set(numbers)) == len(numbers)), (
+                key,
+                each,
+            )
             if numbers != sorted(numbers):
                 # Without idempotence a retry reorders the records before any topic has them. Their acknowledgements tell.
                 told, rest = (
@@ -362,7 +365,9 @@ def test_a_deleted_topic_has_only_the_records_that_were_acknowledged(tmp_path: P
         for topic in (f"orders-{it}" for it in range(5)):
             site.create(topic, 4) if replicas > 1 else create(node, topic, 4)
             write(node, topic, "first")
-            producer = Producer({"bootstrap.servers": node.address, "retries": 0, "linger.ms": 0, "message.timeout.ms": 2000})
+            producer = Producer(
+                {"bootstrap.servers": node.address, "retries": 0, "linger.ms": 0, "message.timeout.ms": 2000}
+            )
             acknowledged, failed = ["first"], []
 
             def note(error: Any, record: Any, lists: Any = (acknowledged, failed)) -> None:
