@@ -209,20 +209,20 @@ def test_short_runs_of_an_overtaken_group_are_counted_and_a_purge_after_a_commit
 
 
 def test_commit_deletion_and_jump_between_two_measurements_are_told(node: Broker, topic: str) -> None:
-    create(node, topic)
-    for nth in range(3):
-        group, first = f"{topic}-{nth}", 100 * nth
-        write(node, topic, *range(100), **{"linger.ms": 0})
-        mirrors.commit(node, group, topic, first + 10)
-        assert mirrors.delete_records(node, topic, first + 50) == 0
-        settings = {"bootstrap.servers": node.address, "group.id": group, "enable.partition.eof": True}
+    """A measurement may fall into one of the runs."""
+    names = [f"{topic}-{it}" for it in "abc"]
+    for name in names:
+        create(node, name)
+        write(node, name, *range(100), **{"linger.ms": 0})
+        mirrors.commit(node, name, name, 10)
+        assert mirrors.delete_records(node, name, 50) == 0
+        settings = {"bootstrap.servers": node.address, "group.id": name, "enable.partition.eof": True}
         with contextlib.closing(Consumer(settings)) as consumer:
-            consumer.subscribe([topic])
+            consumer.subscribe([name])
             assert consumer.poll(LIMIT).error()
-            consumer.commit(offsets=[TopicPartition(topic, 0, first + 100)], asynchronous=False)
-    for nth in range(3):
-        told = [f"{topic}-0 from {100 * nth + 10} to {100 * nth + 100}"]
-        until(lambda nth=nth, told=told: told[0] in missed(node, f"{topic}-{nth}"))
+            consumer.commit(offsets=[TopicPartition(name, 0, 100)], asynchronous=False)
+    told = [[f"{it}-0 from 10 to 100"] for it in names]
+    until(lambda: [missed(node, it)[-1:] for it in names], meets=lambda it: it == told)
 
 
 def expire(node: Broker, group: str, topic: str, at: int) -> None:
@@ -329,7 +329,6 @@ def test_reset_says_when_it_does_something_else_than_was_asked(node: Broker, top
     assert "has had no offsets" in said(1)
     assert said(2) == ""
     assert f"outside the log of {topic}-0" in said(5000)
-    assert "for seconds" in said(f"@{int(time.time())}")
 
 
 def test_retention_is_announced_before_it_overtakes_a_group(node: Broker, topic: str) -> None:

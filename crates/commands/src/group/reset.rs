@@ -20,9 +20,6 @@ use super::offsets::read_csv;
 use super::undo::Undo;
 use crate::candidates;
 
-/// A lower time is probably one in seconds.
-const SECONDS_BELOW: i64 = 10_000_000_000;
-
 /// Arguments of `milena group reset-offsets`.
 #[derive(Debug, Args)]
 pub struct ResetArgs {
@@ -181,11 +178,6 @@ impl ResetArgs {
             complain!(
                 "warning: the offset is outside the log of {}, so its start or end is taken",
                 some_of(outside)
-            );
-        }
-        if let Some(OffsetSpec::Timestamp(time @ 1..SECONDS_BELOW)) = self.to {
-            complain!(
-                "warning: @{time} counts milliseconds, and lies in 1970; for seconds, write @{time}000"
             );
         }
         Ok(found)
