@@ -4,6 +4,7 @@
 import contextlib
 import itertools
 import json
+import logging
 import re
 import subprocess
 import threading
@@ -260,6 +261,8 @@ class Load(contextlib.ExitStack):
         self.bootstrap, self.topic = bootstrap, topic
         self.acknowledged: dict[str, list[tuple[str, int]]] = {}
         self.consumed: dict[str, set[tuple[str, int]]] = {}
+        # When its last connection has ended, librdkafka bootstraps again. These have dropped a sent request for that.
+        self.abandoning: set[str] = set()
 
     def repeat(self, step: Callable[[], object]) -> None:
         done = threading.Event()
@@ -273,7 +276,16 @@ class Load(contextlib.ExitStack):
         self.callback(done.set)
 
     def producer(self, name: str, **settings: object) -> None:
-        producer = Producer({"bootstrap.servers": self.bootstrap, "client.id": name} | settings)
+        def note_abandoned(line: logging.LogRecord) -> bool:
+            if re.search(r"Received TERMINATE op.* [1-9]\d* waitresps", line.getMessage()):
+                self.abandoning.add(name)
+            return line.levelno > logging.DEBUG
+
+        (logger := logging.getLogger(f"{name}-{time.monotonic_ns()}")).setLevel(logging.DEBUG)
+        logger.addFilter(note_abandoned)
+        producer = Producer(
+            {"bootstrap.servers": self.bootstrap, "client.id": name, "debug": "broker"} | settings, logger=logger
+        )
         acknowledged, numbers = self.acknowledged.setdefault(name, []), iter(range(10**9))
 
         def note(error: Any, record: Any) -> None:
@@ -339,7 +351,9 @@ class Load(contextlib.ExitStack):
         assert wanted - {(key, number) for key, each in found.items() for _, number in each} == set()
         for key, each in found.items():
             name, numbers = key.partition("-")[0], [it[1] for it in each]
-            assert len({it[0] for it in each}) == 1 and (name == may_repeat or len(set(numbers)) == len(numbers)), (
+            assert len({it[0] for it in each}) == 1 and (
+                name in {may_repeat, *self.abandoning} or len(set(numbers)) == len(numbers)
+            ), (
                 key,
                 each,
             )
