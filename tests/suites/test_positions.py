@@ -225,6 +225,25 @@ def test_commit_deletion_and_jump_between_two_measurements_are_told(node: Broker
     until(lambda: [missed(node, it)[-1:] for it in names], meets=lambda it: it == told)
 
 
+@pytest.mark.full
+@pytest.mark.parametrize("assigns", [False, True])
+def test_jump_of_a_consumer_that_had_read_beyond_its_commit_is_told(node: Broker, topic: str, assigns: bool) -> None:
+    create(node, topic)
+    write(node, topic, *range(20))
+    mirrors.commit(node, topic, topic, 10)
+    settings = {"bootstrap.servers": node.address, "group.id": topic, "enable.auto.commit": False}
+    with contextlib.closing(Consumer(settings | {"enable.partition.eof": True})) as consumer:
+        consumer.assign([TopicPartition(topic, 0)]) if assigns else consumer.subscribe([topic])
+        assert len(consumer.consume(11, LIMIT)) == 11
+        consumer.pause(consumer.assignment())
+        write(node, topic, *range(80))
+        assert mirrors.delete_records(node, topic, 50) == 0
+        consumer.resume(consumer.assignment())
+        assert consumer.poll(LIMIT).error()
+        consumer.commit(offsets=[TopicPartition(topic, 0, 100)], asynchronous=False)
+    until(lambda: missed(node, topic)[-1:], meets=lambda it: it == [f"{topic}-0 from 10 to 100"])
+
+
 def expire(node: Broker, group: str, topic: str, at: int) -> None:
     """This version of the request names its own retention."""
     topics = [{"name": topic, "partitions": [{"partition_index": 0, "committed_offset": at}]}]
@@ -269,7 +288,7 @@ def test_positions_that_no_list_shows_reach_the_next_cluster(tmp_path: Path, way
         )
 
     store = tiers.in_folder(tmp_path / "store") | tiers.BACKUP if way == "restore" else {}
-    with Broker(tmp_path / "old", EAGER | store) as old, Broker(tmp_path / "new", store) as new:
+    with Broker(tmp_path / "old", EAGER | store) as old, Broker(tmp_path / "new", EAGER | store) as new:
         create(old, "t")
         write(old, "t", "a", "b")
         mirror = Mirror(new)
@@ -283,6 +302,15 @@ def test_positions_that_no_list_shows_reach_the_next_cluster(tmp_path: Path, way
         expire(old, "expired", "t", 1)
         tool(old, "group delete deleted")
         write(old, "t", "c")
+        if way != "restore":
+            # The standby's own expired offset stays, and a question there is no use of the group.
+            mirror.wait_ends("t", 3)
+            expire(new, "both", "t", 0)
+            for group in ("both", "asked"):
+                expire(old, group, "t", 2)
+            mirrors.wait_committed(new, "asked", "t", 2)
+            mirrors.commit(old, "asked", "t", 3)
+            mirrors.wait_committed(new, "asked", "t", 3)
         if way == "restore":
             tiers.backed_up(old)
             said = milena(new, "cluster", "restore", "--from", store["milena.tier.store"]).stderr
@@ -291,6 +319,7 @@ def test_positions_that_no_list_shows_reach_the_next_cluster(tmp_path: Path, way
             said = mirror.run(way).stderr
         assert ("They commit as assigning\n" in said) == (way != "promote"), said
         assert {name for name, it in groups(new).items() if it["lag"]} == {"stopped", "assigning"}
+        assert way == "restore" or run_to_end(new, "both") == ["a", "b", "c"]
         tool(new, "topic alter t -p 2")
         write(new, "t", "d", partition=1)
         read = {it: run_to_end(new, it, 2) for it in ("expired", "stopped", "quiet", "deleted")}

@@ -241,9 +241,14 @@ async fn report(
             serde_json::to_vec(&monitor.group_lags.now(group, |lag| shows_all || shows_lag(lag)).await)
         }
         ReportQuery::TopicLags => serde_json::to_vec(&monitor.group_lags.by_topic(shows_lag).await),
-        ReportQuery::UnlistedOffsets(after) => {
-            let (groups, image) = (services.coordination.snapshot(), services.cluster.view.image());
-            serde_json::to_vec(&unlisted::page((&groups, &image), after.as_deref(), describes))
+        ReportQuery::UnlistedOffsets(query) => {
+            let groups = services
+                .coordination
+                .read()
+                .await
+                .map(|it| it.clone())
+                .map_err(|_| ErrorCode::NotCoordinator)?;
+            serde_json::to_vec(&unlisted::page((&groups, &services.cluster.view.image()), &query, describes))
         }
         ReportQuery::ConfiguredTopics => {
             let image = services.cluster.view.image();

@@ -2,7 +2,7 @@
 
 use milena_group::{Groups, OffsetKind, OffsetToCommit};
 use milena_metadata::Image;
-use milena_reports::unlisted::{UnlistedGroup, UnlistedOffset, UnlistedPage};
+use milena_reports::unlisted::{UnlistedGroup, UnlistedOffset, UnlistedPage, UnlistedQuery};
 use milena_security::ResourceType;
 use milena_wire::Uuid;
 
@@ -13,7 +13,7 @@ const OFFSETS: usize = 10_000;
 
 pub(crate) fn page(
     (groups, image): (&Groups, &Image),
-    after: Option<&str>,
+    query: &UnlistedQuery,
     describes: impl Fn(ResourceType, &str) -> bool,
 ) -> UnlistedPage {
     let shown = |(kind, it): (OffsetKind, OffsetToCommit)| {
@@ -30,9 +30,12 @@ pub(crate) fn page(
         })
     };
     let (mut page, mut count) = (UnlistedPage::default(), 0);
+    let ids: &mut dyn Iterator<Item = &str> = match query {
+        UnlistedQuery::After(after) => &mut groups.unlisted_groups(after.as_deref()),
+        UnlistedQuery::Group(id) => &mut std::iter::once(id.as_str()),
+    };
     // The last id of a page must be one that the client may see.
-    let ids = groups.unlisted_groups(after).filter(|id| describes(ResourceType::Group, id));
-    for id in ids {
+    for id in ids.filter(|id| describes(ResourceType::Group, id)) {
         let offsets = Vec::from_iter(groups.unlisted_offsets(id).into_iter().filter_map(shown));
         count += offsets.len();
         page.groups.push(UnlistedGroup { id: id.to_owned(), subscribes: groups.subscribes(id), offsets });

@@ -48,8 +48,8 @@ pub enum ReportQuery {
     Metrics,
     /// A list of [`TopicLag`].
     TopicLags,
-    /// An [`unlisted::UnlistedPage`] of the groups after this id.
-    UnlistedOffsets(Option<String>),
+    /// An [`unlisted::UnlistedPage`], from the group coordinator.
+    UnlistedOffsets(unlisted::UnlistedQuery),
     /// A [`TrafficReport`].
     Traffic,
     /// The names of the topics that have settings of their own.

@@ -2,6 +2,14 @@
 
 use serde::{Deserialize, Serialize};
 
+#[derive(Debug, Clone, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum UnlistedQuery {
+    /// The groups after this id.
+    After(Option<String>),
+    Group(String),
+}
+
 /// Those of a range of group ids.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]

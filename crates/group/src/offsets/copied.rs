@@ -15,7 +15,7 @@ use crate::stored::command::Kind;
 use crate::topic::TopicId;
 
 /// The expiry time of a copied offset.
-const NEVER: Option<i64> = Some(i64::MAX);
+pub(super) const NEVER: Option<i64> = Some(i64::MAX);
 
 impl Command {
     /// Stores offsets of a source, by group. Those of a group that is [used here](Groups::takes_copies) are dropped.
@@ -86,9 +86,9 @@ impl Groups {
 
     /// The topics of which some group has a copied offset.
     pub fn topics_with_copies(&self) -> BTreeSet<TopicId> {
-        let mut ids = BTreeSet::new();
-        ids.extend(self.all_offsets().filter(|(.., it)| it.expire_time_ms == NEVER).map(|(_, id, ..)| id));
-        ids
+        let topics = self.entries.values().flat_map(|it| it.offsets.iter());
+        let copied = topics.filter(|(_, it)| it.partitions.values().any(|it| it.expire_time_ms == NEVER));
+        copied.map(|(id, _)| *id).chain(self.expired.copied_topics()).collect()
     }
 
     pub(crate) fn copy_offsets(
@@ -128,6 +128,7 @@ impl Groups {
     ) -> Answer {
         let ids: BTreeSet<TopicId> =
             command.topic_ids.iter().filter_map(|id| TopicId::from_stored(id)).collect();
+        self.expired.release_copies(&ids, changes);
         let is_affected = |entry: &StoredGroup| entry.offsets.keys().any(|id| ids.contains(id));
         self.entries.change_all(is_affected, |group, entry| {
             let topics = entry.offsets.iter().filter(|(id, _)| ids.contains(id));

@@ -1,6 +1,6 @@
 //! The offsets of expired groups. Nothing lists them, but a client that asks for one by its partition gets it back.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 use std::sync::Arc;
 
@@ -13,6 +13,7 @@ use crate::command::Command;
 use crate::groups::records::EXPIRED;
 use crate::groups::{Answer, Groups, StoredGroup};
 use crate::offsets::committed::Committed;
+use crate::offsets::copied::NEVER;
 use crate::offsets::messages::OffsetToCommit;
 use crate::stored::command::Kind;
 use crate::stored::{self, ExpiredOffsets, ExpiredTopic, NewPartitions};
@@ -63,6 +64,8 @@ impl Groups {
             return Answer::Noted;
         }
         let (mut revived, mut had_members, mut is_start) = (Vec::new(), false, false);
+        // A question at a standby must not count as a use of the group there.
+        let expire_time_ms = NEVER.filter(|_| !self.expired.has_own(group));
         self.expired.change(group, changes, |head, all| {
             (had_members, is_start) = (head.had_members, !head.has_commits);
             let is_named = |id: &TopicId| command.topic_ids.iter().any(|it| **it == id.0);
@@ -76,7 +79,13 @@ impl Groups {
         let Some(entry) = self.entries.get_mut(group) else { return Answer::Noted };
         for OffsetToCommit { topic_id, topic, partition, offset, leader_epoch, metadata } in revived {
             if entry.committed(topic_id, partition).is_none() {
-                let it = Committed { leader_epoch, metadata, is_start, ..Committed::plain(offset, time_ms) };
+                let it = Committed {
+                    leader_epoch,
+                    metadata,
+                    is_start,
+                    expire_time_ms,
+                    ..Committed::plain(offset, time_ms)
+                };
                 entry.put_offset(group, topic_id, &topic, partition, it, changes);
             }
         }
@@ -91,6 +100,24 @@ impl ExpiredGroups {
 
     pub fn get(&self, group: &str) -> Option<&ExpiredOffsets> {
         self.by_id.get(group).map(Arc::as_ref)
+    }
+
+    /// Whether the group has offsets here that are no mirror's copies.
+    pub fn has_own(&self, group: &str) -> bool {
+        self.get(group).is_some_and(|it| !it.is_copy)
+    }
+
+    /// The topics of the offsets that are a mirror's copies, some of them more than once.
+    pub fn copied_topics(&self) -> impl Iterator<Item = TopicId> {
+        self.by_id.values().filter(|it| it.is_copy).flat_map(|it| it.topics.iter().map(ExpiredTopic::id))
+    }
+
+    /// The groups with offsets in these topics no longer follow a source.
+    pub fn release_copies(&mut self, topics: &BTreeSet<TopicId>, changes: &mut Changes) {
+        for group in self.with_topic(|id| topics.contains(&id)) {
+            let own = self.get(&group).map(|it| ExpiredOffsets { is_copy: false, ..it.clone() });
+            self.set(&group, own, changes);
+        }
     }
 
     pub fn offset(&self, group: &str, id: TopicId, partition: i32) -> Option<i64> {

@@ -64,10 +64,18 @@ pub struct Lookups {
 
 #[derive(Debug, Default)]
 struct Twins {
-    /// By group: when it asked, and [`Began::knew_topic`].
-    groups: BTreeMap<Arc<str>, (u64, bool)>,
+    groups: BTreeMap<Arc<str>, Asked>,
     latest_ms: u64,
     due_ms: u64,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct Asked {
+    first_ms: u64,
+    /// Later if another member has got the partition since.
+    last_ms: u64,
+    /// See [`Began::knew_topic`].
+    knew_topic: bool,
 }
 
 impl Lookups {
@@ -79,7 +87,8 @@ impl Lookups {
         }
         if self.by_group.len() < MOST_LOOKUPS {
             let twins = self.by_reader.entry(reader.clone()).or_default();
-            twins.groups.entry(Arc::clone(&key.0)).or_insert((now_ms, knew_topic));
+            let asked = Asked { first_ms: now_ms, last_ms: now_ms, knew_topic };
+            twins.groups.entry(Arc::clone(&key.0)).or_insert(asked).last_ms = now_ms;
             (twins.latest_ms, twins.due_ms) = (now_ms, now_ms + PAUSES_MS.0);
             self.by_group.insert(key, reader);
         }
@@ -111,36 +120,27 @@ impl Lookups {
         due.map(take).collect()
     }
 
-    /// The starts that a leader's answer shows: none until each twin can have begun. `is_urgent`: the partition's next
-    /// owner waits.
+    /// The starts that a leader's answer shows. `is_urgent`: the partition's next owner waits.
     pub fn began(&self, reader: &Reader, listings: &[Listing], now_ms: u64, is_urgent: bool) -> Vec<Began> {
-        let Some(Twins { groups, .. }) = self.by_reader.get(reader) else { return Vec::new() };
-        let is_own = |group: &str, asked_ms: u64, it: &Listing| {
-            it.at_ms >= asked_ms && (it.at_ms <= asked_ms + LISTING_MS || reader.client_id.contains(group))
-        };
-        let is_any =
-            |it: &&Listing| it.is_fetched && groups.iter().any(|(group, asked)| is_own(group, asked.0, it));
-        if listings.iter().filter(is_any).count() < groups.len() {
-            return Vec::new();
-        }
-        let began = |(group, &(asked_ms, knew_topic)): (&Arc<str>, &(u64, bool))| {
-            let own = || listings.iter().filter(|it| is_own(group, asked_ms, it));
-            let Listing { offset, port, .. } =
-                *own().filter(|it| it.is_fetched).min_by_key(|it| it.offset)?;
-            // On another connection, it may be the member's while the fetch was another program's.
-            let may_follow = |it: &Listing| {
-                it.offset < offset && (it.port != port || (!is_urgent && now_ms < it.at_ms + LOWER_WAIT_MS))
-            };
-            (!own().any(may_follow)).then(|| Began { group: Arc::clone(group), offset, knew_topic })
-        };
-        groups.iter().map(began).collect::<Option<_>>().unwrap_or_default()
+        let mut twins = Vec::from_iter(self.by_reader.get(reader).into_iter().flat_map(|it| &it.groups));
+        twins.sort_by_key(|(_, it)| it.first_ms);
+        // Twins that have asked long apart cannot be taken for each other.
+        let mut until_ms = 0;
+        let together = twins.chunk_by(|(_, earlier), (_, later)| {
+            until_ms = until_ms.max(earlier.last_ms + LISTING_MS);
+            later.first_ms <= until_ms
+        });
+        together
+            .filter_map(|it| began_together(reader, it, listings, (now_ms, is_urgent)))
+            .flatten()
+            .collect()
     }
 
     /// Ends the lookups of a reader whose groups have a position, have lost that member, or have waited too long.
     pub fn tidy(&mut self, reader: &Reader, groups: &Groups, now_ms: u64) {
         let Some(twins) = self.by_reader.get(reader) else { return };
-        let is_over = |(group, (asked_ms, _)): &(&Arc<str>, &(u64, bool))| {
-            now_ms > asked_ms + LIFE_MS
+        let is_over = |(group, asked): &(&Arc<str>, &Asked)| {
+            now_ms > asked.last_ms + LIFE_MS
                 || groups.position(group, reader.topic_id, reader.partition).is_some()
                 || groups.membership(group).is_none_or(|it| it.is_empty())
         };
@@ -157,6 +157,40 @@ impl Lookups {
             self.by_reader.remove(reader);
         }
     }
+}
+
+/// `None` until each of these twins can have begun.
+fn began_together(
+    reader: &Reader,
+    twins: &[(&Arc<str>, &Asked)],
+    listings: &[Listing],
+    (now_ms, is_urgent): (u64, bool),
+) -> Option<Vec<Began>> {
+    let is_own = |group: &str, asked: &Asked, it: &Listing| {
+        let follows = |asked_ms| {
+            it.at_ms >= asked_ms && (it.at_ms <= asked_ms + LISTING_MS || reader.client_id.contains(group))
+        };
+        // What a former member has only listed is no start.
+        follows(asked.last_ms) || (it.is_fetched && follows(asked.first_ms))
+    };
+    let is_any = |it: &&Listing| it.is_fetched && twins.iter().any(|(group, asked)| is_own(group, asked, it));
+    if listings.iter().filter(is_any).count() < twins.len() {
+        return None;
+    }
+    let began = |&(group, asked): &(&Arc<str>, &Asked)| {
+        let own = || listings.iter().filter(|it| is_own(group, asked, it));
+        let Listing { offset, port, .. } = *own().filter(|it| it.is_fetched).min_by_key(|it| it.offset)?;
+        // On another connection, it may be the member's while the fetch was another program's.
+        let may_follow = |it: &Listing| {
+            it.offset < offset && (it.port != port || (!is_urgent && now_ms < it.at_ms + LOWER_WAIT_MS))
+        };
+        (!own().any(may_follow)).then(|| Began {
+            group: Arc::clone(group),
+            offset,
+            knew_topic: asked.knew_topic,
+        })
+    };
+    twins.iter().map(began).collect()
 }
 
 #[cfg(test)]
@@ -193,6 +227,8 @@ mod tests {
             (&[100, 105], &[end], true, &[]),
             (&[100, 105], &[end, start], false, &[0, 0]),
             (&[100, 130], &[start, (50, 140, true)], false, &[0, 50]),
+            // A twin that was paused long before does not hold it up.
+            (&[100, 7_000], &[(0, 121, false), (50, 7_010, true)], false, &[50]),
         ] {
             let mut lookups = Lookups::default();
             asked_ms.iter().for_each(|at| lookups.note(&format!("g{at}"), reader(), false, *at));
@@ -204,6 +240,18 @@ mod tests {
             });
             let began = lookups.began(&reader(), &Vec::from_iter(listings.clone()), 200, is_urgent);
             assert_eq!(Vec::from_iter(began.iter().map(|it| it.offset)), want, "{asked_ms:?} {listings:?}");
+        }
+    }
+
+    #[test]
+    fn successor_of_a_paused_member_gets_its_own_start() {
+        for later_ms in [1_000, 7_000] {
+            let mut lookups = Lookups::default();
+            [100, later_ms].into_iter().for_each(|at| lookups.note("g", reader(), false, at));
+            let paused = Listing { offset: 1, at_ms: 110, is_fetched: false, port: 1 };
+            let successor = Listing { offset: 2, at_ms: later_ms + 10, is_fetched: true, port: 2 };
+            let began = lookups.began(&reader(), &[paused, successor], later_ms + 20, false);
+            assert_eq!(Vec::from_iter(began.iter().map(|it| it.offset)), [2]);
         }
     }
 

@@ -69,13 +69,12 @@ impl Groups {
 
     /// Whether the copy of an unlisted offset would change nothing.
     pub(crate) fn has_unlisted_copy(&self, group: &str, it: &OffsetToCommit) -> bool {
-        let kept = self.expired.offset(group, it.topic_id, it.partition);
-        match it.offset {
-            ..0 => kept.is_none() || self.expired.get(group).is_some_and(|it| !it.is_copy),
-            _ => kept == Some(it.offset) && !self.has_negative(group, it.topic_id, it.partition),
-        }
+        let is_kept = self.expired.has_own(group)
+            || self.expired.offset(group, it.topic_id, it.partition) == (it.offset >= 0).then_some(it.offset);
+        is_kept && (it.offset < 0 || !self.has_negative(group, it.topic_id, it.partition))
     }
 
+    /// A group that has expired here keeps its own offsets.
     pub(crate) fn copy_unlisted(
         &mut self,
         index: u64,
@@ -83,24 +82,19 @@ impl Groups {
         changes: &mut Changes,
     ) -> Answer {
         for stored::CommitItem { group, offsets, .. } in &batch.items {
-            let mut head = self.expired.get(group).cloned().unwrap_or_default();
-            let (mut all, was_copy) = (head.unpack(), head.is_copy);
+            let kept = self.expired.get(group).cloned().unwrap_or_default();
+            let (mut all, mut has_added) = (kept.unpack(), false);
             let topics = BTreeSet::from_iter(offsets.iter().map(|it| it.place().0));
             let taken =
                 BTreeSet::from_iter(topics.into_iter().filter(|id| self.takes_copies_if_empty(group, *id)));
             for it in offsets.iter().filter(|it| taken.contains(&it.place().0)) {
                 let place @ (id, partition) = it.place();
                 if it.offset < 0 {
-                    all.extract_if(place..=place, |_, _| was_copy).for_each(drop);
+                    all.remove(&place);
                     continue;
                 }
                 all.insert(place, unpacked(it.named_place(), it.offset, it.leader_epoch, &it.metadata));
-                head = ExpiredOffsets {
-                    index,
-                    is_copy: true,
-                    has_commits: head.has_commits || has_commits,
-                    ..head
-                };
+                has_added = true;
                 // A mirror has stored that when the offset left the source's lists.
                 if self.has_negative(group, id, partition)
                     && let Some(entry) = self.entries.get_mut(group)
@@ -108,7 +102,14 @@ impl Groups {
                     entry.remove_offset(group, id, partition, changes);
                 }
             }
-            self.expired.set(group, head.with(all), changes);
+            if !self.expired.has_own(group) {
+                let has_commits = kept.has_commits || (has_commits && has_added);
+                self.expired.set(
+                    group,
+                    ExpiredOffsets { index, is_copy: true, has_commits, ..kept }.with(all),
+                    changes,
+                );
+            }
         }
         // The source has kept to the limits, and the next expiry does so here.
         Answer::Noted

@@ -9,7 +9,7 @@ use milena_client::{Error, Target};
 use milena_group::OffsetKind;
 use milena_metadata::mirror::NameFilter;
 use milena_reports::ReportQuery;
-use milena_reports::unlisted::UnlistedPage;
+use milena_reports::unlisted::{UnlistedPage, UnlistedQuery};
 use milena_wire::ErrorCode;
 use milena_wire::describe_share_group_offsets::{
     DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsRequestGroup,
@@ -37,7 +37,7 @@ pub(crate) struct SourceGroups {
     pub(crate) refused: BTreeSet<String>,
     /// A group of which some offsets could not be read now: a transaction is committing them, or it is moving.
     pub(crate) unsettled: Option<String>,
-    /// The groups that have had members which subscribe.
+    /// The listed groups that have had members which subscribe.
     pub(crate) subscribers: BTreeSet<String>,
     /// `None` if they were not read.
     pub(crate) unlisted: Option<Unlisted>,
@@ -78,26 +78,38 @@ impl Source {
         Ok(found)
     }
 
-    /// Adds up to this many pages of unlisted offsets, from the group after `after` on.
-    pub(crate) async fn add_unlisted(
+    /// Up to this many pages of unlisted offsets, from the group after `after` on.
+    pub(crate) async fn unlisted(
         &self,
         filter: &NameFilter,
         (after, pages): (Option<String>, usize),
-        found: &mut SourceGroups,
-    ) -> Result<(), MirrorError> {
+    ) -> Result<Option<Unlisted>, MirrorError> {
         let mut page = UnlistedPage { groups: Vec::new(), last: after.clone() };
         for _ in 0..pages {
-            let query = ReportQuery::UnlistedOffsets(page.last.take());
-            let Some(UnlistedPage { groups, last }) = self.report(&query).await? else { return Ok(()) };
+            let query = UnlistedQuery::After(page.last.take());
+            let Some(UnlistedPage { groups, last }) = self.unlisted_page(query).await? else {
+                return Ok(None);
+            };
             page.groups.extend(groups.into_iter().filter(|it| filter.matches(&it.id)));
             page.last = last;
             if page.last.is_none() {
                 break;
             }
         }
-        found.subscribers.extend(page.groups.iter().filter(|it| it.subscribes).map(|it| it.id.clone()));
-        found.unlisted = Some(Unlisted { after, page });
-        Ok(())
+        Ok(Some(Unlisted { after, page }))
+    }
+
+    /// Asks every broker. Only the coordinator of a Milena answers.
+    pub(crate) async fn unlisted_page(
+        &self,
+        query: UnlistedQuery,
+    ) -> Result<Option<UnlistedPage>, MirrorError> {
+        let (query, brokers) = (
+            ReportQuery::UnlistedOffsets(query),
+            Vec::from_iter(self.client.metadata().brokers.keys().copied()),
+        );
+        let asked = Vec::from_iter(brokers.iter().map(|it| self.report(Target::Broker(*it), &query)));
+        Ok(try_join_all(asked).await?.into_iter().flatten().next())
     }
 
     /// Asks every broker for the stable offsets of one group.

@@ -21,7 +21,7 @@ use milena_wire::metadata::{MetadataRequest, MetadataRequestTopic, MetadataRespo
 use milena_wire::{ErrorCode, Request};
 
 use crate::error::MirrorError;
-pub(crate) use groups::{GroupOffsets, SourceGroups};
+pub(crate) use groups::{GroupOffsets, SourceGroups, Unlisted};
 pub(crate) use point::SourcePoint;
 pub(crate) use schemas::SourceSchemas;
 

@@ -74,16 +74,17 @@ impl Source {
     }
 
     async fn registry(&self, target: &str) -> Result<Option<RegistryResponse>, MirrorError> {
-        self.report(&ReportQuery::Registry(RegistryRequest::new("GET", target, ""))).await
+        self.report(Target::Any, &ReportQuery::Registry(RegistryRequest::new("GET", target, ""))).await
     }
 
     /// `None` from a source that does not know the query, as Apache Kafka.
     pub(super) async fn report<T: DeserializeOwned>(
         &self,
+        target: Target<'_>,
         query: &ReportQuery,
     ) -> Result<Option<T>, MirrorError> {
         let request = DescribeClusterRequest { report_query: to_json(query).into(), ..Default::default() };
-        match self.client.send_once(Target::Any, request, i16::MAX).await {
+        match self.client.send_once(target, request, i16::MAX).await {
             Err(Error::NoCommonVersion { .. }) => Ok(None),
             answer => Ok(serde_json::from_slice(&answer?.report).ok()),
         }

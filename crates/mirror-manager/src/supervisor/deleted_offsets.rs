@@ -5,12 +5,13 @@ use std::collections::BTreeSet;
 
 use milena_group::OffsetKind;
 use milena_metadata::mirror::Mirror;
+use milena_reports::unlisted::UnlistedQuery;
 use milena_wire::Uuid;
 use milena_wire::offset_fetch::OffsetFetchResponsePartition;
 
 use super::Supervisor;
 use crate::error::MirrorError;
-use crate::source::{Source, SourceGroups};
+use crate::source::{Source, SourceGroups, Unlisted};
 
 impl Supervisor<'_> {
     /// Adds the offset -1, which means none, for each copied offset that the source no longer has. A list of groups can
@@ -28,6 +29,13 @@ impl Supervisor<'_> {
             source.add_group(name.clone(), &mut now).await?;
             if now.unsettled.is_some() || !now.refused.is_empty() {
                 continue;
+            }
+            // It may have expired, also since the page was read.
+            if let Some(Unlisted { page, .. }) = &mut groups.unlisted {
+                let Some(expired) = source.unlisted_page(UnlistedQuery::Group(name.clone())).await? else {
+                    continue;
+                };
+                page.groups.extend(expired.groups);
             }
             for (_, topic, index) in missing.iter().filter(|it| it.0 == name && !now.has(&name, &it.1, it.2))
             {

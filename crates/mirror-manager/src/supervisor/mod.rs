@@ -29,7 +29,7 @@ use crate::MirrorManager;
 use crate::error::MirrorError;
 use crate::followed::Followed;
 use crate::manager::Running;
-use crate::source::{Catalog, QUESTION_TIMEOUT, Source, Survey};
+use crate::source::{Catalog, QUESTION_TIMEOUT, Source, SourceGroups, Survey};
 pub use late_records::LATE_RECORDS;
 use logins::Logins;
 use offsets::Round;
@@ -180,10 +180,9 @@ impl Supervisor<'_> {
         }
         // The groups are read before the topics, so that no offset is taken for a topic that was created anew meanwhile.
         let read_at = Instant::now();
-        let mut groups = source.groups(&mirror.groups).await;
-        if let Ok(groups) = &mut groups {
-            self.add_unlisted((&source, &mirror), false, groups).await?;
-        }
+        let unlisted = self.read_unlisted((&source, &mirror), false).await;
+        let groups =
+            source.groups(&mirror.groups).await.and_then(|it| Ok(SourceGroups { unlisted: unlisted?, ..it }));
         if let Ok(groups) = &groups
             && is_slow_due
             && mirror.state.is_copying()

@@ -113,11 +113,12 @@ impl Supervisor<'_> {
     ) -> Result<Report, MirrorError> {
         let read_at = Instant::now();
         let topics: BTreeSet<String> = ends.keys().map(|(topic, _)| topic.clone()).collect();
+        let unlisted = self.read_unlisted((source, mirror), true).await?;
         let mut groups = source.final_groups(&mirror.groups, &self.copied_groups(&topics)).await?;
         if let Some(group) = &groups.unsettled {
             return Ok(Report::Early(format!("the offsets of group {group} cannot be read at the source")));
         }
-        self.add_unlisted((source, mirror), true, &mut groups).await?;
+        groups.unlisted = unlisted;
         self.followed.copy_schemas(self.manager, source, None).await;
         self.followed
             .copy_settings(self.manager, &self.manager.image(), (source, mirror, &groups), false)

@@ -12,28 +12,34 @@ use milena_wire::Uuid;
 use super::Supervisor;
 use super::offsets::Offsets;
 use crate::error::MirrorError;
-use crate::source::{Source, SourceGroups};
+use crate::source::{Source, SourceGroups, Unlisted};
 
 impl Supervisor<'_> {
-    /// Adds the next page to `groups`, or with `is_final` all.
-    pub(super) async fn add_unlisted(
+    /// The next page, or with `is_final` all. Read it before the listed groups, so that one which commits meanwhile is in both.
+    pub(super) async fn read_unlisted(
         &self,
         (source, mirror): (&Source, &Mirror),
         is_final: bool,
-        groups: &mut SourceGroups,
-    ) -> Result<(), MirrorError> {
+    ) -> Result<Option<Unlisted>, MirrorError> {
         if self.manager.image().level() < Level::DURABLE {
-            groups.subscribers.clear();
-            return Ok(());
+            return Ok(None);
         }
-        let range = if is_final { (None, usize::MAX) } else { (self.unlisted_after.clone(), 1) };
-        source.add_unlisted(&mirror.groups, range, groups).await
+        source
+            .unlisted(
+                &mirror.groups,
+                if is_final { (None, usize::MAX) } else { (self.unlisted_after.clone(), 1) },
+            )
+            .await
     }
 
     /// Notes which of the groups with copied offsets subscribe.
     pub(super) async fn note_subscribers(&self, groups: &SourceGroups) -> Result<(), MirrorError> {
-        let commands =
-            self.manager.groups().subscriber_commands(groups.subscribers.iter().map(String::as_str));
+        if self.manager.image().level() < Level::DURABLE {
+            return Ok(());
+        }
+        let unlisted = groups.unlisted.iter().flat_map(|it| &it.page.groups).filter(|it| it.subscribes);
+        let all = groups.subscribers.iter().chain(unlisted.map(|it| &it.id));
+        let commands = self.manager.groups().subscriber_commands(all.map(String::as_str));
         for command in commands {
             self.manager.store(&command).await?;
         }
@@ -50,7 +56,9 @@ impl Supervisor<'_> {
         let Some(unlisted) = &source.unlisted else { return Offsets::new() };
         let (here, page, mut wanted) = (self.manager.groups(), &unlisted.page, BTreeMap::new());
         let is_in_page = |id: &&str| page.last.as_deref().is_none_or(|last| *id <= last);
-        for group in here.unlisted_groups(unlisted.after.as_deref()).take_while(is_in_page) {
+        let known = here.unlisted_groups(unlisted.after.as_deref()).take_while(is_in_page);
+        // The offset that replaces a copy may be among those that could not be read.
+        for group in known.filter(|_| source.unsettled.is_none()) {
             for (kind, it) in here.unlisted_offsets(group) {
                 wanted
                     .insert((group, it.topic_id, it.partition), (kind, OffsetToCommit { offset: -1, ..it }));

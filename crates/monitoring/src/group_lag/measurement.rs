@@ -1,6 +1,6 @@
 //! One look at the committed offsets and at the partitions that this broker leads.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
 use milena_group::{GroupView, Groups};
@@ -133,14 +133,13 @@ impl<'a> Measurement<'a> {
                     continue;
                 }
                 let (place, log_start) = ((Arc::from(group.id()), id, index), led.log_start);
-                let clients: &Vec<_> = clients.get_or_insert_with(|| {
-                    group
-                        .clients()
-                        .into_iter()
-                        .filter_map(|(id, host)| ClientKey::of_member(id, host))
-                        .collect()
+                // A member may have jumped and left again.
+                let clients: &BTreeSet<_> = clients.get_or_insert_with(|| {
+                    let then = between.iter().filter_map(|it| it.view(group.id()));
+                    let all = then.chain([group]).flat_map(GroupView::clients);
+                    all.filter_map(|(id, host)| ClientKey::of_member(id, host)).collect()
                 });
-                let (has_members, was_behind) = (!clients.is_empty(), missed.follows(&place));
+                let (has_members, was_behind) = (group.members() > 0, missed.follows(&place));
                 let highest = if committed < log_start { i64::MAX } else { committed };
                 let is_reset = |it: &Listing| {
                     it.refused.is_some_and(|at| (before.min(committed)..log_start).contains(&at))
@@ -150,10 +149,12 @@ impl<'a> Measurement<'a> {
                 );
                 // Sarama finds that its offset is gone without a fetch.
                 listings.retain(|it| is_reset(it) || (was_behind && it.refused.is_none()));
-                // A member has left again, or a consumer without a group has committed.
-                if (listings.is_empty() && have_changed()) || (!has_members && committed >= log_start) {
+                // The client is not known, as for a consumer that assigns its partitions. That may have read on since its commit.
+                if listings.is_empty() && (have_changed() || (!has_members && committed >= log_start)) {
+                    let assigns = !groups.subscribes(group.id());
                     listings = partitions.listings.of((id, index), None);
-                    listings.retain(|it| it.refused == Some(before.min(committed)));
+                    listings
+                        .retain(|it| it.refused == Some(before.min(committed)) || (assigns && is_reset(it)));
                 }
                 listings.retain(|it| it.is_fetched && (log_start..=highest).contains(&it.offset));
                 // A client that has also asked for the end fetches from there when it has read up to it.
