@@ -3,6 +3,7 @@
 
 import contextlib
 import json
+import re
 import shutil
 import signal
 import time
@@ -317,7 +318,10 @@ def test_positions_that_no_list_shows_reach_the_next_cluster(tmp_path: Path, way
         else:
             way == "promote" or followed()
             said = mirror.run(way).stderr
-        assert ("They commit as assigning\n" in said) == (way != "promote"), said
+        assert re.findall("They commit as (.*)", said) == {
+            "failover": ["asked, assigning"],
+            "restore": ["assigning"],
+        }.get(way, []), said
         assert {name for name, it in groups(new).items() if it["lag"]} == {"stopped", "assigning"}
         assert way == "restore" or run_to_end(new, "both") == ["a", "b", "c"]
         tool(new, "topic alter t -p 2")

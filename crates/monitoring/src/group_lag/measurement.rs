@@ -107,24 +107,26 @@ impl<'a> Measurement<'a> {
         lags.collect()
     }
 
-    /// Tells `missed` of the groups whose offsets are below a log start, or were `before` or `between`. Call it after
+    /// Tells `missed` of the groups whose offsets are below a log start, or were at `first` or `between`. Call it after
     /// [`Self::lags`].
     pub(super) fn count_missed(
         &mut self,
-        (before, between, groups): (&Groups, &[Groups], &Groups),
+        (first, between, groups): (&Groups, &[Groups], &Groups),
         missed: &mut Missed,
     ) {
         let (partitions, now_ms) = (self.partitions, clock::monotonic_ms());
+        // Whether a refused offset was no group's position.
+        let mut unexplained = BTreeMap::new();
         for group in groups.views() {
             let (mut told, mut clients) = (Vec::new(), None);
-            let have_changed = || before.revision(group.id()) != groups.revision(group.id());
+            let have_changed = || first.revision(group.id()) != groups.revision(group.id());
             for (topic, index, committed) in group.positions() {
                 let (id, committed) = (Uuid(topic.0), committed.offset);
                 let Some(led) = self.led(id, index, committed).filter(|it| it.log_start > 0) else {
                     continue;
                 };
                 let earlier = |then: &Groups| then.position(group.id(), topic, index).filter(|it| *it >= 0);
-                let before = match earlier(before) {
+                let before = match earlier(first) {
                     before if before == Some(committed) || committed < led.log_start => before,
                     before => between.iter().filter_map(earlier).rfind(|it| *it < led.log_start).or(before),
                 };
@@ -151,10 +153,21 @@ impl<'a> Measurement<'a> {
                 listings.retain(|it| is_reset(it) || (was_behind && it.refused.is_none()));
                 // The client is not known, as for a consumer that assigns its partitions. That may have read on since its commit.
                 if listings.is_empty() && (have_changed() || (!has_members && committed >= log_start)) {
+                    let mut is_unexplained = |at: i64| {
+                        *unexplained.entry((id, index, at)).or_insert_with(|| {
+                            let mut then = between
+                                .iter()
+                                .chain([first])
+                                .flat_map(|it| it.views().map(move |group| (it, group.id())));
+                            !then.any(|(it, group)| it.position(group, topic, index) == Some(at))
+                        })
+                    };
                     let assigns = !groups.subscribes(group.id());
                     listings = partitions.listings.of((id, index), None);
-                    listings
-                        .retain(|it| it.refused == Some(before.min(committed)) || (assigns && is_reset(it)));
+                    listings.retain(|it| {
+                        it.refused == Some(before.min(committed))
+                            || (assigns && is_reset(it) && it.refused.is_some_and(&mut is_unexplained))
+                    });
                 }
                 listings.retain(|it| it.is_fetched && (log_start..=highest).contains(&it.offset));
                 // A client that has also asked for the end fetches from there when it has read up to it.
