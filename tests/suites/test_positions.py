@@ -154,6 +154,32 @@ def test_running_and_stopped_groups_read_a_topic_that_is_created_again_from_its_
 
 
 @pytest.mark.full
+@pytest.mark.parametrize("protocol", ["classic", "consumer"])
+def test_member_without_any_offset_reads_a_topic_that_is_created_again(node: Broker, topic: str, protocol: str) -> None:
+    def begin_at_start(consumer: Consumer, partitions: list[TopicPartition]) -> None:
+        """The group gets no start, as if the deletion had come before it was stored."""
+        if not read:
+            assign = consumer.assign if protocol == "classic" else consumer.incremental_assign
+            assign([TopicPartition(topic, 0, 0)])
+
+    def poll() -> list[bytes]:
+        read.extend(it.value() for it in consumer.consume(20, 0.1) if not it.error())
+        return read
+
+    create(node, topic)
+    write(node, topic, "a", "b")
+    settings = {"bootstrap.servers": node.address, "group.id": topic, "enable.auto.commit": False}
+    with contextlib.closing(Consumer(settings | {"group.protocol": protocol})) as consumer:
+        read: list[bytes] = []
+        consumer.subscribe([topic], on_assign=begin_at_start)
+        until(poll, meets=lambda it: len(it) == 2)
+        tool(node, f"topic delete {topic}")
+        create(node, topic)
+        write(node, topic, "c", "d", "e")
+        until(poll, meets=lambda it: {b"c", b"d", b"e"} <= set(it))
+
+
+@pytest.mark.full
 def test_member_that_keeps_its_position_over_a_rebalance_reads_a_topic_that_is_created_again(
     node: Broker, topic: str
 ) -> None:
@@ -224,6 +250,8 @@ def test_commit_deletion_and_jump_between_two_measurements_are_told(node: Broker
             consumer.commit(offsets=[TopicPartition(name, 0, 100)], asynchronous=False)
     told = [[f"{it}-0 from 10 to 100"] for it in names]
     until(lambda: [missed(node, it)[-1:] for it in names], meets=lambda it: it == told)
+    # A finding names only the first groups.
+    tool(node, f"group delete {' '.join(names)}")
 
 
 @pytest.mark.full

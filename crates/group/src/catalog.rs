@@ -29,6 +29,10 @@ pub trait Catalog: Send + Sync {
     fn is_hidden(&self, _id: TopicId) -> bool {
         false
     }
+    /// Such topics, with the names that they had.
+    fn hidden_topics(&self) -> Vec<(TopicId, &str)> {
+        Vec::new()
+    }
     /// Whether a topic has come with records from a mirror's source or from a backup.
     fn is_copy(&self, _id: TopicId) -> bool {
         false

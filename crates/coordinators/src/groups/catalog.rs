@@ -92,6 +92,10 @@ impl Catalog for ImageCatalog {
         self.image.deletion(Uuid(id.0)).is_some()
     }
 
+    fn hidden_topics(&self) -> Vec<(TopicId, &str)> {
+        Vec::from_iter(self.image.deletions().into_iter().map(|(it, _)| (TopicId(it.id.0), &*it.name)))
+    }
+
     fn is_copy(&self, id: TopicId) -> bool {
         self.image.mirrors().topic(Uuid(id.0)).is_some()
             || self.image.tiers().pointer(Uuid(id.0), 0).is_some()

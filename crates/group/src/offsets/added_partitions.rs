@@ -8,11 +8,13 @@
 use milena_state_machine::Changes;
 use prost::Message;
 
+use crate::classic::consumer_protocol::read_assignment;
 use crate::classic::messages::Leave;
 use crate::coordinator::step::{ProposalOwner, Step};
 use crate::coordinator::timers::{Deadline, Timer};
 use crate::effect::{Effect, GroupChange};
 use crate::event::{Event, RequestId};
+use crate::groups::kinds::Membership;
 use crate::groups::records::PARTITION_COUNT;
 use crate::groups::{Answer, Groups, StoredGroup};
 use crate::stored::command::Kind;
@@ -98,8 +100,10 @@ impl Step<'_> {
         if groups.is_empty() && !is_last {
             return self.schedule_added_partitions(now + 1);
         }
+        let mut earlier = if groups.is_empty() { Vec::new() } else { self.term.catalog.hidden_topics() };
+        earlier.retain(|(_, name)| added.topics.iter().any(|it| it.first == 0 && it.topic == *name));
         for (group, entry) in groups.iter().filter_map(|it| Some((it, self.groups.entries.get(it)?))) {
-            if let Some(topic) = entry.stale_topic(&added.topics) {
+            if let Some(topic) = entry.stale_topic(&added.topics).or_else(|| entry.assigned_among(&earlier)) {
                 added.removals.push(entry.removal(group));
                 self.effects
                     .push(Effect::Report(group.clone(), GroupChange::TopicCreatedAgain(topic.to_owned())));
@@ -261,6 +265,22 @@ impl StoredGroup {
         let mut new = topics.iter().filter(|it| keep_positions && it.count > 0 && self.has_namesake(it));
         new.find(|it| self.offsets.iter().any(|(id, old)| old.name == it.topic && self.reads(*id, &old.name)))
             .map(|it| &*it.topic)
+    }
+
+    /// One of these deleted topics of which a member still has a partition. It may have a position there and no offset.
+    fn assigned_among<'a>(&self, topics: &[(TopicId, &'a str)]) -> Option<&'a str> {
+        let is_assigned = |(id, name): &&(TopicId, &str)| match &self.membership {
+            Membership::Classic(record) if self.membership.state() == GroupState::Stable => {
+                let mut assigned =
+                    record.members.iter().filter_map(|it| read_assignment(&it.assignment)).flatten();
+                assigned.any(|(topic, partitions)| topic == *name && !partitions.is_empty())
+            }
+            Membership::Consumer(group) => {
+                group.members().any(|(_, it)| it.ownership.owned().any(|it| it.0 == *id))
+            }
+            _ => false,
+        };
+        topics.iter().find(is_assigned).map(|it| it.1)
     }
 }
 
