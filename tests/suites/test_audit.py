@@ -46,7 +46,7 @@ UNAUDITED = """
     Report.Lag Report.Events Report.Host Report.Metrics Report.TopicLags Report.Traffic Report.ConfiguredTopics
     Report.Brokers Mirror.Check Mirror.Status Tier.Status Undo.Topics Undo.Offsets Verify.Start Verify.Progress
     TierLoss.TierCopies TierLoss.TakeOverEffects Usage.Usage Usage.TopicUsers
-    Report.Zones Report.Probes
+    Report.Zones Report.Probes Unlisted.After Unlisted.Group
     Verify.Quorum Merge.Leaders Merge.Bounds Merge.Read Merge.Append Merge.Clients Merge.Align Merge.Hold
 
     topic/produce topic/repeat topic/edit topic/return
@@ -58,7 +58,7 @@ UNAUDITED = """
     DELETE:subscription DELETE:
 """
 # These carry other requests of the tables.
-ENVELOPES = "Report.Mirror Report.Tier Report.Registry Report.Verify Report.Undo Mirror.Change"
+ENVELOPES = "Report.Mirror Report.Tier Report.Registry Report.Verify Report.Undo Report.UnlistedOffsets Mirror.Change"
 
 # The changing requests, with patterns for the start of their line and for all of its `before`.
 Changes = dict[str, tuple[str, str | None]]
