@@ -100,7 +100,9 @@ async fn restore(
     let id = cluster.committed.image().to_stored(PublicTopicId(id));
     let deletion = cluster.committed.image().deletion(id).filter(|it| describes(context, &it.name)).cloned();
     let deletion = deletion.ok_or_else(|| Explained::from(&Refusal::NotRestorable))?;
+    // Read alone may have been given for a later topic of that name.
     check_topic(context, Operation::Read, &deletion.name)?;
+    check_topic(context, Operation::Delete, &deletion.name)?;
     check_topic(context, Operation::Create, name)?;
     if replaces {
         check_topic(context, Operation::Delete, name)?;
