@@ -43,16 +43,19 @@ pub async fn describe(client: &Client, names: &[String]) -> Result<Vec<User>, Er
     Ok(users)
 }
 
-/// Changes a user. The broker gets the password salted and hashed.
+/// Changes a user. The broker gets the password salted and hashed. One password gets one salt, by which the broker knows
+/// that its credentials are a pair.
 pub async fn alter(client: &Client, user: &str, changes: &[Change]) -> Result<(), Error> {
     let mut request = AlterUserScramCredentialsRequest::default();
+    let mut salts: Vec<(&Secret, Vec<u8>)> = Vec::new();
     for change in changes {
         match change {
             Change::Remove(hash) => {
                 request.deletions.push(ScramCredentialDeletion { name: user.into(), mechanism: hash.code() })
             }
             Change::Set { hash, iterations, password } => {
-                let salt = salt();
+                let salt = salts.iter().find(|it| it.0 == password).map_or_else(salt, |it| it.1.clone());
+                salts.push((password, salt.clone()));
                 let salted = hash.salt_password(password, &salt, *iterations);
                 request.upsertions.push(ScramCredentialUpsertion {
                     name: user.into(),

@@ -241,7 +241,13 @@ async fn passwords(client: &Client, batch: &[Change]) -> Results {
         }
     }
     let answers = client.send_to(Target::Any, request).await?.results.into_iter();
-    by_name("change the password of", batch, answers.map(|it| (it.user, (it.error_code, it.error_message))))
+    // The removal of one credential of a pair has ended the other.
+    let code = |code| if code == ErrorCode::ResourceNotFound.code() { 0 } else { code };
+    by_name(
+        "change the password of",
+        batch,
+        answers.map(|it| (it.user, (code(it.error_code), it.error_message))),
+    )
 }
 
 /// The salt differs by cluster and user, but not by run. A password that is sent again thus gives the same credential, and

@@ -81,12 +81,12 @@ pub(crate) fn warn_of_dead_ends(config: &BrokerConfig, listeners: &[Bound], imag
     }
 }
 
-/// The administrator's password for every mechanism.
+/// The user's password for every mechanism. One salt makes them a pair.
 fn credentials_of(user: &FirstUser) -> impl Iterator<Item = ScramCredentialSet> {
     let password = Secret::from(user.password.as_str());
+    let salt = random_text(milena_random::bytes()).into_bytes();
     ScramHash::ALL.into_iter().map(move |hash| {
-        let salt = random_text(milena_random::bytes()).into_bytes();
-        let credential = ScramCredential::from_password(hash, &password, salt, DEFAULT_ITERATIONS);
+        let credential = ScramCredential::from_password(hash, &password, salt.clone(), DEFAULT_ITERATIONS);
         let credential = Some(credential.expect("the default number of iterations is accepted"));
         ScramCredentialSet { user: user.name.clone(), hash, credential }
     })

@@ -193,8 +193,13 @@ impl Translated {
                 continue;
             };
             let (stored_key, server_key) = (it.stored_key.clone().into(), it.server_key.clone().into());
-            let credential =
-                Some(ScramCredential { salt: it.salt.clone(), stored_key, server_key, iterations });
+            let credential = Some(ScramCredential {
+                salt: it.salt.clone(),
+                stored_key,
+                server_key,
+                iterations,
+                pairs_by_salt: false,
+            });
             self.records.push(ScramCredentialSet { user: user.clone(), hash, credential }.into());
         }
         for it in metadata.acls.values() {

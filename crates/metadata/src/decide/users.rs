@@ -1,13 +1,15 @@
 //! Changes of users.
 
-use milena_security::{Acl, Secret};
+use milena_levels::Level;
+use milena_security::{Acl, ScramCredential, ScramHash, Secret};
 
 use super::{Decision, acls};
 use crate::Image;
 use crate::records::{ClusterSecretSet, ScramCredentialSet};
 
 /// Sets and removes credentials. Returns for each whether it took effect: a credential that does not exist cannot be
-/// removed. One that is set again with the same salt and password makes no record.
+/// removed. One that is set again with the same salt and password makes no record. Any other change of one
+/// credential of a pair removes the other, so that the old password ends.
 ///
 /// The first credential of a cluster comes with the secret that its brokers share, made of `random` bytes.
 pub fn alter(image: &Image, asked: &[ScramCredentialSet], random: &Secret) -> Decision<Vec<bool>> {
@@ -17,12 +19,31 @@ pub fn alter(image: &Image, asked: &[ScramCredentialSet], random: &Secret) -> De
     if image.secret().is_none() && asked.iter().any(|it| it.credential.is_some()) {
         records.push(ClusterSecretSet(random.clone()).into());
     }
-    let possible = asked.iter().zip(&answer).filter(|(_, is_possible)| **is_possible);
-    let is_new = |it: &&ScramCredentialSet| {
-        image.credential(&it.user, it.hash).map(|it| &**it) != it.credential.as_ref()
-    };
-    records.extend(possible.map(|(it, _)| it).filter(is_new).map(|it| it.clone().into()));
+    for (change, _) in asked.iter().zip(&answer).filter(|(_, is_possible)| **is_possible) {
+        let (user, stored) = (&change.user, image.credential(&change.user, change.hash));
+        let marked =
+            |pairs_by_salt| change.credential.clone().map(|it| ScramCredential { pairs_by_salt, ..it });
+        if stored.is_some_and(|it| marked(it.pairs_by_salt).as_ref() == Some(it)) {
+            continue;
+        }
+        let credential = marked(image.level() >= Level::DURABLE);
+        records.push(ScramCredentialSet { user: user.clone(), hash: change.hash, credential }.into());
+        let is_asked = |hash: &ScramHash| asked.iter().any(|it| it.user == *user && it.hash == *hash);
+        for hash in ScramHash::ALL.into_iter().filter(|it| has_pair(image, user) && !is_asked(it)) {
+            records.push(ScramCredentialSet { user: user.clone(), hash, credential: None }.into());
+        }
+    }
     Decision { records, answer }
+}
+
+/// Whether Milena has made both credentials of a user from one password. It gives them one salt. Of two credentials from an
+/// earlier release that is not known: they count as a pair, unless they may come from Apache Kafka.
+fn has_pair(image: &Image, user: &str) -> bool {
+    let [Some(one), Some(other)] = ScramHash::ALL.map(|hash| image.credential(user, hash)) else {
+        return false;
+    };
+    let is_imported = image.imported_coordinator_epoch().is_some();
+    one.salt == other.salt || !(one.pairs_by_salt || other.pairs_by_salt || is_imported)
 }
 
 /// Creates the first users of a cluster and their ACLs. Returns whether it did. Does nothing if the cluster has ever

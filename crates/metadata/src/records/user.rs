@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use milena_levels::whole;
+use milena_levels::{Level, whole};
 use milena_security::{ScramCredential, ScramHash};
 use milena_state_machine::Changes;
 
@@ -23,6 +23,14 @@ pub struct ScramCredentialSet {
 
 impl Kind for ScramCredentialSet {
     type Message = proto::ScramCredentialSet;
+
+    fn level(&self) -> Level {
+        if self.credential.as_ref().is_some_and(|it| it.pairs_by_salt) {
+            Level::DURABLE
+        } else {
+            Level::FIRST
+        }
+    }
 
     fn to_message(&self) -> proto::ScramCredentialSet {
         proto::ScramCredentialSet {
@@ -73,6 +81,7 @@ pub(super) fn to_message(credential: &ScramCredential) -> proto::ScramCredential
         stored_key: credential.stored_key.expose().to_vec(),
         server_key: credential.server_key.expose().to_vec(),
         iterations: credential.iterations,
+        pairs_by_salt: credential.pairs_by_salt,
     }
 }
 
@@ -82,5 +91,6 @@ pub(super) fn from_message(it: proto::ScramCredential) -> ScramCredential {
         stored_key: it.stored_key.into(),
         server_key: it.server_key.into(),
         iterations: it.iterations,
+        pairs_by_salt: it.pairs_by_salt,
     }
 }

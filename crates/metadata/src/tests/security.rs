@@ -39,6 +39,45 @@ fn users_are_set_and_removed_and_the_cluster_gets_one_secret() {
 }
 
 #[test]
+fn change_of_one_credential_ends_the_other_only_in_a_pair() {
+    use ScramHash::{Sha256, Sha512};
+    let set = |hash, password: &str, salt: &str| {
+        let credential = ScramCredential::from_password(hash, &password.into(), salt.into(), 4096).ok();
+        ScramCredentialSet { user: "a".into(), hash, credential }
+    };
+    let removal = ScramCredentialSet { user: "a".into(), hash: Sha512, credential: None };
+    // The salts of both, whether an earlier release has stored them, and whether the cluster was imported.
+    for (salts, is_old, is_imported, is_pair) in [
+        (["s", "s"], false, false, true),
+        (["s", "s"], false, true, true),
+        (["s", "t"], false, false, false),
+        (["s", "t"], true, false, true),
+        (["s", "t"], true, true, false),
+    ] {
+        for (change, ends) in [
+            (set(Sha512, "new", "u"), is_pair),
+            (removal.clone(), is_pair),
+            (set(Sha512, "old", salts[1]), false),
+        ] {
+            let mut lab = Lab::of(1);
+            let import = is_imported.then(|| crate::records::NoteSet::ImportedCoordinatorEpoch(0).into());
+            lab.commit(Decision { records: Vec::from_iter(import), answer: () });
+            for first in [set(Sha256, "old", salts[0]), set(Sha512, "old", salts[1])] {
+                let decided = match is_old {
+                    true => Decision { records: vec![first.into()], answer: vec![true] },
+                    false => users::alter(lab.image(), &[first], &"random".into()),
+                };
+                lab.commit(decided);
+            }
+            let decided = users::alter(lab.image(), std::slice::from_ref(&change), &"random".into());
+            lab.commit(decided);
+            let has_ended = lab.image().credential("a", Sha256).is_none();
+            assert_eq!(has_ended, ends, "{salts:?} {is_old} {is_imported} {change:?}");
+        }
+    }
+}
+
+#[test]
 fn entries_are_added_once_and_removed_by_filters() {
     let mut lab = Lab::of(1);
     let acl = |topic, operation| {

@@ -95,6 +95,9 @@ pub struct ScramCredential {
     pub server_key: Secret,
     /// How often the password is hashed.
     pub iterations: u32,
+    /// Whether only an equal salt shows that the user's other credential is of the same password. Releases up to 0.12.0 gave
+    /// each a salt of its own.
+    pub pairs_by_salt: bool,
 }
 
 /// Without salt and keys.
@@ -131,6 +134,7 @@ impl ScramCredential {
             stored_key: hash.digest(client_key.as_ref()).as_ref().to_vec().into(),
             server_key: hash.hmac(salted.expose(), SERVER_KEY).as_ref().to_vec().into(),
             iterations,
+            pairs_by_salt: false,
         })
     }
 
