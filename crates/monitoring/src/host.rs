@@ -51,6 +51,7 @@ pub(crate) fn report(services: &Services, offsets_after_end: Vec<(String, String
     let image = Arc::clone(&services.cluster.view.image());
     answer.tokens.denied_group =
         image.acls().iter().find(|it| it.denies_group()).map(|it| it.principal.to_string());
+    answer.first_user = image.acls().first_user().map(|it| it.name().to_owned());
     answer.storage.progress = crate::progress::report(services);
     answer.storage.offsets_after_end = offsets_after_end;
     answer.storage.omitted_settings = Vec::from_iter(omitted::all(&image).into_iter().filter_map(|it| {

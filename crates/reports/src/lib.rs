@@ -308,6 +308,8 @@ pub struct HostReport {
     pub certificate_seconds: BTreeMap<String, i64>,
     /// Whether the port for other nodes lets everyone in, although the listeners are configured to protect it.
     pub node_port_open: bool,
+    /// The administrator that the cluster has created by itself. Its ACLs close no resource.
+    pub first_user: Option<String>,
     /// What a stop of the broker would do now.
     pub stop: Option<StopReport>,
     /// The data directories.

@@ -17,6 +17,8 @@ pub struct Acls {
     /// How many entries have a pattern: one map for each kind of resource and type of pattern, by name.
     patterns: [OrdMap<Arc<str>, usize>; ResourceType::ALL.len() * PatternType::ALL.len()],
     matches_ranges: bool,
+    /// The entries that the cluster has given to its first user.
+    of_first_user: Arc<Vec<Acl>>,
 }
 
 /// The index of the map for these patterns.
@@ -35,6 +37,16 @@ impl Acls {
     /// Sets [`Acls::matches_ranges`], which is off at first. All brokers of a cluster must agree on it.
     pub fn match_ranges(&mut self, is_on: bool) {
         self.matches_ranges = is_on;
+    }
+
+    /// The administrator that the cluster has created by itself, if that is known.
+    pub fn first_user(&self) -> Option<&Principal> {
+        self.of_first_user.first().map(|it| &it.principal)
+    }
+
+    /// Sets [`Acls::first_user`].
+    pub fn set_first_user(&mut self, principal: &Principal) {
+        self.of_first_user = Arc::new(Acl::for_everything(principal));
     }
 
     /// The parents of a group whose DENY entries apply to its members: `/a` and `/a/b` for `/a/b/c`, each also with a slash
@@ -108,14 +120,20 @@ impl Acls {
         from_first.take_while(|(principal, _)| principal.is_group()).map(|(_, acls)| Entries(acls))
     }
 
-    /// Whether any entry, for any principal, has a pattern that applies to the resource.
-    pub(crate) fn has_pattern(&self, kind: ResourceType, name: &str) -> bool {
+    /// Whether any entry, for any principal, has a pattern that applies to the resource. The entries that the cluster has
+    /// given to its first user do not count: they would close what `allow.everyone.if.no.acl.found` opens.
+    pub fn has_pattern(&self, kind: ResourceType, name: &str) -> bool {
         let literal = &self.patterns[place(kind, PatternType::Literal)];
         let prefixed = &self.patterns[place(kind, PatternType::Prefixed)];
         let last = |bound: Bound<&str>| {
             prefixed.range::<_, str>((Bound::Unbounded, bound)).next_back().map(|(name, _)| (&**name, ()))
         };
-        literal.contains_key(name) || literal.contains_key(WILDCARD) || prefixes(name, last).next().is_some()
+        let has_literal = |name: &str| {
+            let is_given =
+                |it: &&Acl| it.resource.kind == kind && *it.resource.name == *name && self.contains(it);
+            literal.get(name).is_some_and(|count| *count > self.of_first_user.iter().filter(is_given).count())
+        };
+        has_literal(name) || has_literal(WILDCARD) || prefixes(name, last).next().is_some()
     }
 }
 

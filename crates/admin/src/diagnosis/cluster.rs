@@ -11,10 +11,12 @@ use super::findings::Diagnosis;
 use crate::topics::{PartitionDescription, TopicDescription};
 use crate::{conditions, some_of};
 
+const ALLOW_EVERYONE: &str = "allow.everyone.if.no.acl.found";
+const AUTHORIZER: &str = "authorizer.class.name";
 /// Settings that must be equal on all brokers. Otherwise clients are treated differently after a change of leader.
 const SAME_EVERYWHERE: [&str; 13] = [
-    "allow.everyone.if.no.acl.found",
-    "authorizer.class.name",
+    ALLOW_EVERYONE,
+    AUTHORIZER,
     "auto.create.topics.enable",
     "default.replication.factor",
     "log.cleanup.policy",
@@ -254,13 +256,22 @@ fn differences(found: &Examination, out: &mut Diagnosis) {
         |name: &&str| found.broker_settings.values().all(|it| value_of(Some(it), name).is_some());
     for name in SAME_EVERYWHERE.into_iter().chain(budgets.filter(is_known_to_all)) {
         let mut values = BTreeMap::<_, Vec<String>>::new();
-        for (id, entries) in &found.broker_settings {
+        let has_authorizer = |entries| value_of(Some(entries), AUTHORIZER).is_some_and(|it| !it.is_empty());
+        for (id, entries) in
+            found.broker_settings.iter().filter(|it| name != ALLOW_EVERYONE || has_authorizer(it.1))
+        {
             let value =
                 value_of(Some(entries), name).filter(|it| !it.is_empty() || !name.starts_with("milena."));
             values.entry(value).or_default().push(id.to_string());
         }
-        let Some((usual, _)) = values.iter().max_by_key(|(_, ids)| ids.len()).filter(|_| values.len() > 1)
-        else {
+        // The advice never turns a protection off, even if most brokers lack it.
+        let protects = |value: Option<&str>| match name {
+            AUTHORIZER => value.is_some_and(|it| !it.is_empty()),
+            ALLOW_EVERYONE => value != Some("true"),
+            _ => false,
+        };
+        let best = values.iter().max_by_key(|(value, ids)| (protects(**value), ids.len()));
+        let Some((usual, _)) = best.filter(|_| values.len() > 1) else {
             continue;
         };
         let each: Vec<_> = values

@@ -81,7 +81,8 @@ impl Broker {
         if member.controller.image().is_importing() {
             member.view.applied(import::await_end(member).await?).await;
         }
-        let created = first_users::create(&member.controller, member.data_dirs.first(), &users).await?;
+        let created =
+            first_users::create(&member.config, &member.controller, member.data_dirs.first(), &users).await?;
         member.view.applied(created).await;
         first_users::warn_of_dead_ends(&member.config, &bound, &member.view.image());
         if is_new_cluster {

@@ -4,14 +4,14 @@
 use milena_cluster::{Controller, Explained};
 use milena_config::BrokerConfig;
 use milena_config::first_user::FirstUser;
+use milena_levels::Level;
 use milena_listeners::sockets::Bound;
 use milena_metadata::decide::users;
 use milena_metadata::records::ScramCredentialSet;
 use milena_metadata::{Image, Refusal};
 use milena_replica_manager::data_dir::DataDir;
 use milena_security::{
-    Acl, DEFAULT_ITERATIONS, Principal, ResourceType, ScramCredential, ScramHash, Secret, WILDCARD,
-    random_text,
+    Acl, DEFAULT_ITERATIONS, ResourceType, ScramCredential, ScramHash, Secret, WILDCARD, random_text,
 };
 use milena_storage_format::stored_users;
 use tracing::{info, warn};
@@ -27,6 +27,7 @@ pub(crate) struct FirstUsers {
 
 /// Creates the users if the cluster has never had any. Returns the metadata index that contains them.
 pub(crate) async fn create(
+    config: &BrokerConfig,
     controller: &Controller,
     data_dir: &DataDir,
     users: &FirstUsers,
@@ -41,10 +42,16 @@ pub(crate) async fn create(
     if is_first {
         let mut credentials = left.as_deref().and_then(stored_users::decode).unwrap_or_default();
         credentials.extend(users.others.iter().chain(administrator).flat_map(credentials_of));
-        let entries = administrator.map(|user| Acl::for_everything(&Principal::user(&user.name)));
-        let (entries, secret) = (entries.unwrap_or_default(), milena_random::bytes::<32>().to_vec().into());
+        let name = administrator.map(|user| user.name.as_str());
+        if name.is_some()
+            && config.allow_everyone_if_no_acl_found()
+            && controller.image().level() < Level::DURABLE
+        {
+            return Err(StartError::FirstUserCloses);
+        }
+        let secret = milena_random::bytes::<32>().to_vec().into();
         let decide =
-            |image: &Image| Ok::<_, Refusal>(users::create_first(image, &credentials, &entries, &secret));
+            |image: &Image| Ok::<_, Refusal>(users::create_first(image, &credentials, name, &secret));
         let changed = controller.change(decide).await.map_err(Explained::from)?;
         (index, is_first) = (changed.index, changed.answer);
         for credential in credentials.iter().filter(|_| is_first) {
@@ -69,14 +76,18 @@ pub(crate) fn warn_of_dead_ends(config: &BrokerConfig, listeners: &[Bound], imag
             );
         }
     }
-    let is_for_all = |acl: &&Acl| acl.resource.kind == ResourceType::Topic && &*acl.resource.name == WILDCARD;
+    let is_for_all = |acl: &&Acl| {
+        acl.resource.kind == ResourceType::Topic
+            && &*acl.resource.name == WILDCARD
+            && Some(&acl.principal) != image.acls().first_user()
+    };
     if config.allow_everyone_if_no_acl_found()
         && let Some(acl) = image.acls().iter().find(is_for_all)
     {
         warn!(
             principal = acl.principal.as_str(),
-            "allow.everyone.if.no.acl.found=true has no effect on topics: this principal has an entry for '*', as the user of \
-             MILENA_BOOTSTRAP_USER does, so no topic is without one; put the principal into super.users and remove its entries"
+            "allow.everyone.if.no.acl.found=true has no effect on topics: this principal has an entry for '*', so no \
+             topic is without one; put the principal into super.users and remove its entries"
         );
     }
 }

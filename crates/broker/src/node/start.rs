@@ -142,6 +142,11 @@ pub enum StartError {
          controller.quorum.voters or milena.peer.listener as before"
     )]
     NoPeers { node: i32 },
+    #[error(
+        "the ACLs of the first user would lock out the clients that allow.everyone.if.no.acl.found lets in, because the \
+         cluster's upgrade is not finalized; start without MILENA_BOOTSTRAP_USER until it is"
+    )]
+    FirstUserCloses,
     #[error("metadata quorum: {0}")]
     Quorum(#[from] milena_quorum::OpenError),
     #[error("the heartbeat thread does not start: {0}")]

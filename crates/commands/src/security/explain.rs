@@ -74,6 +74,12 @@ impl ExplainArgs {
         for entry in acls::find(client, FilterFields::ALL).await? {
             entries.insert(entry);
         }
+        if settings.allows_without_entries {
+            let answers = reports::ask::<HostReport>(client, &live_brokers(client), &ReportQuery::Host).await;
+            if let Some(name) = answers.into_values().flatten().find_map(|it| it.first_user) {
+                entries.set_first_user(&Principal::user(&name));
+            }
+        }
         let host = self.host.unwrap_or(IpAddr::V4(Ipv4Addr::UNSPECIFIED));
         let rule = authorizer.decide(&entries, &LoggedIn { principal, host }, operation, kind, name);
         let mut reason = reason(rule);

@@ -1,11 +1,11 @@
 //! Changes of users.
 
 use milena_levels::Level;
-use milena_security::{Acl, ScramCredential, ScramHash, Secret};
+use milena_security::{Acl, Principal, ScramCredential, ScramHash, Secret};
 
 use super::{Decision, acls};
 use crate::Image;
-use crate::records::{ClusterSecretSet, ScramCredentialSet};
+use crate::records::{ClusterSecretSet, NoteSet, ScramCredentialSet};
 
 /// Sets and removes credentials. Returns for each whether it took effect: a credential that does not exist cannot be
 /// removed. One that is set again with the same salt and password makes no record. Any other change of one
@@ -46,18 +46,21 @@ fn has_pair(image: &Image, user: &str) -> bool {
     one.salt == other.salt || !(one.pairs_by_salt || other.pairs_by_salt || is_imported)
 }
 
-/// Creates the first users of a cluster and their ACLs. Returns whether it did. Does nothing if the cluster has ever
+/// Creates the first users of a cluster, and the ACLs of its administrator. Returns whether it did. Does nothing if the cluster has ever
 /// had users, so that a restart cannot bring a deleted user back.
 pub fn create_first(
     image: &Image,
     credentials: &[ScramCredentialSet],
-    entries: &[Acl],
+    administrator: Option<&str>,
     random: &Secret,
 ) -> Decision<bool> {
     if image.secret().is_some() {
         return Decision::unchanged(false);
     }
     let mut records = alter(image, credentials, random).records;
-    records.extend(acls::create(image, entries).records);
+    if let Some(name) = administrator {
+        records.extend(acls::create(image, &Acl::for_everything(&Principal::user(name))).records);
+        records.extend((image.level() >= Level::DURABLE).then(|| NoteSet::FirstUser(name.to_owned()).into()));
+    }
     Decision { records, answer: true }
 }

@@ -1,7 +1,9 @@
 //! Small facts that are stored as a key and a text, under `i/` and that key. Only this file knows the texts.
 
 use bytes::Bytes;
+use milena_levels::Level;
 use milena_records::{LeaderEpoch, Offset};
+use milena_security::Principal;
 use milena_state_machine::{Changes, Founding};
 use milena_wire::Uuid;
 
@@ -17,6 +19,7 @@ pub const IMPORT_STAGE: &str = "stage";
 const IMPORTED_EPOCH: &str = "coordinator.epoch";
 const FOUNDING: &str = "founding";
 const LATE_FOUNDER: &str = "founding.late.";
+const FIRST_USER: &str = "first-user";
 const LOST_END: &str = "lost-end.";
 const REPLACEMENT: &str = "replacement.";
 
@@ -37,6 +40,8 @@ pub enum NoteSet {
         id: BrokerId,
         is_awaited: bool,
     },
+    /// The name of the administrator that the cluster has created by itself.
+    FirstUser(String),
     LostEnd(LostEnd),
     LostEndHandled {
         topic: Uuid,
@@ -54,6 +59,7 @@ impl NoteSet {
             Self::Import { key, .. } => key.clone(),
             Self::ImportedCoordinatorEpoch(_) => IMPORTED_EPOCH.to_owned(),
             Self::Founding(_) => FOUNDING.to_owned(),
+            Self::FirstUser(_) => FIRST_USER.to_owned(),
             Self::LateFounder { id, .. } => format!("{LATE_FOUNDER}{id}"),
             Self::LostEnd(LostEnd { topic, index, .. }) | Self::LostEndHandled { topic, index } => {
                 format!("{LOST_END}{topic}.{index}")
@@ -70,6 +76,7 @@ impl NoteSet {
             Self::Import { value, .. } => value.clone(),
             Self::ImportedCoordinatorEpoch(epoch) => Some(epoch.to_string()),
             Self::Founding(founding) => Some(founding.to_string()),
+            Self::FirstUser(name) => Some(name.clone()),
             Self::LateFounder { is_awaited, .. } => is_awaited.then(String::new),
             Self::LostEnd(it) => Some(format!("{} {}", it.leader_epoch.0, it.end.0)),
             Self::Replacement(it) => {
@@ -83,6 +90,8 @@ impl NoteSet {
     fn parse(key: &str, value: Option<&str>) -> Option<Self> {
         Some(if key == FOUNDING {
             Self::Founding(value?.parse().ok()?)
+        } else if key == FIRST_USER {
+            Self::FirstUser(value?.to_owned())
         } else if key == IMPORTED_EPOCH {
             Self::ImportedCoordinatorEpoch(value?.parse().ok()?)
         } else if let Some(id) = key.strip_prefix(LATE_FOUNDER) {
@@ -113,6 +122,10 @@ fn pair<A: std::str::FromStr, B: std::str::FromStr>(text: &str, separator: char)
 impl Kind for NoteSet {
     type Message = proto::ImportNoteSet;
 
+    fn level(&self) -> Level {
+        if matches!(self, Self::FirstUser(_)) { Level::DURABLE } else { Level::FIRST }
+    }
+
     fn to_message(&self) -> proto::ImportNoteSet {
         proto::ImportNoteSet { key: self.key(), value: self.value() }
     }
@@ -129,6 +142,7 @@ impl Kind for NoteSet {
             Self::Import { key, value: None } => _ = image.import_notes.remove(key.as_str()),
             Self::ImportedCoordinatorEpoch(epoch) => image.imported_coordinator_epoch = Some(epoch),
             Self::Founding(founding) => image.founding = Some(founding),
+            Self::FirstUser(name) => image.acls.set_first_user(&Principal::user(&name)),
             Self::LateFounder { id, is_awaited: true } => _ = image.late_founders.insert(id),
             Self::LateFounder { id, is_awaited: false } => _ = image.late_founders.remove(&id),
             Self::LostEnd(it) => _ = image.lost_ends.insert((it.topic, it.index), it),

@@ -124,14 +124,19 @@ fn first_users_come_with_their_entries_and_only_once() {
     let mut lab = Lab::of(1);
     let entries = Acl::for_everything(&Principal::user("a"));
     let first = [credential("a", Some("p"))];
-    let decided = users::create_first(lab.image(), &first, &entries, &"random".into());
+    let decided = users::create_first(lab.image(), &first, Some("a"), &"random".into());
     assert!(lab.commit(decided));
     assert_eq!((lab.image().users().count(), lab.image().secret().is_some()), (1, true));
     assert!(entries.iter().all(|entry| lab.image().acls().contains(entry)));
+    assert!(entries.iter().all(|it| !lab.image().acls().has_pattern(it.resource.kind, &it.resource.name)));
+    let other = Acl::for_everything(&Principal::user("b"));
+    let decided = acls::create(lab.image(), &other);
+    lab.commit(decided);
+    assert!(entries.iter().all(|it| lab.image().acls().has_pattern(it.resource.kind, &it.resource.name)));
 
     let removed = users::alter(lab.image(), &[credential("a", None)], &"random".into());
     lab.commit(removed);
-    let decided = users::create_first(lab.image(), &first, &entries, &"random".into());
+    let decided = users::create_first(lab.image(), &first, Some("a"), &"random".into());
     assert_eq!(decided, Decision::unchanged(false));
 }
 
