@@ -7,6 +7,7 @@ use std::time::Duration;
 use milena_wire::find_coordinator::{FindCoordinatorRequest, FindCoordinatorResponse};
 use milena_wire::metadata::{MetadataRequest, MetadataRequestTopic, MetadataResponse};
 use milena_wire::{ApiKey, ErrorCode, Request};
+use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use crate::address::Address;
@@ -23,6 +24,8 @@ const REFUSAL_IS_PERMANENT_AFTER: Duration = Duration::from_secs(1);
 const WARN_AFTER: Duration = Duration::from_secs(3);
 /// How long to wait for automatic topic creation. Apache Kafka reports the topic as unknown while it creates it.
 const CREATED_WITHIN: Duration = Duration::from_secs(2);
+/// Longest wait for a bootstrap address that the cluster does not advertise. It may be that of a broker that hangs.
+const OTHER_CLUSTER_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A client of one cluster. Clones share connections and metadata.
 #[derive(Clone)]
@@ -100,6 +103,31 @@ impl Client {
         };
         client.ask_metadata(&[], false).await?;
         Ok(client)
+    }
+
+    /// Fails if a bootstrap address is seen to belong to another cluster. Only those are asked that the cluster does not
+    /// advertise, and an address without an answer is no fault.
+    pub async fn check_bootstrap(&self) -> Result<(), Error> {
+        let (metadata, bootstrap) = (self.metadata(), &self.inner.bootstrap);
+        let Some(id) = metadata.cluster_id.clone().filter(|_| bootstrap.len() > 1) else { return Ok(()) };
+        let is_advertised = |address: &Address| {
+            metadata.brokers.values().any(|it| it.host == address.host && it.port == address.port)
+        };
+        let mut asked = JoinSet::new();
+        for address in bootstrap.iter().filter(|it| !is_advertised(it)).cloned() {
+            let client = self.clone();
+            // The connection is not kept: later requests could take it.
+            asked.spawn(tokio::time::timeout(OTHER_CLUSTER_TIMEOUT, async move {
+                let request = MetadataRequest { topics: Some(Vec::new()), ..Default::default() };
+                let connection = Connection::open(&address, client.options()).await.ok()?;
+                let answer = connection.call(request, i16::MAX, Duration::ZERO).await.ok()?;
+                Some((address.to_string(), answer.cluster_id?.to_string()))
+            }));
+        }
+        match asked.join_all().await.into_iter().flatten().flatten().filter(|it| it.1 != id).min() {
+            Some((other, other_id)) => Err(Error::SeveralClusters { id, other, other_id }),
+            None => Ok(()),
+        }
     }
 
     /// As given to [`Client::connect`].

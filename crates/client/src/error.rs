@@ -49,6 +49,17 @@ pub enum Error {
         /// The broker answers at another address: it will not come back at this one.
         is_running: bool,
     },
+    /// The bootstrap addresses are not of one cluster.
+    #[error(
+        "the addresses belong to different clusters: {other} is of cluster {other_id}, and the broker that answered first \
+         of cluster {id}; brokers of one cluster need the same controller.quorum.voters"
+    )]
+    SeveralClusters {
+        id: String,
+        /// `host:port`.
+        other: String,
+        other_id: String,
+    },
     /// The connection cannot be encrypted, or must be.
     #[error("cannot talk to {address}: {fault}")]
     Tls {

@@ -73,6 +73,7 @@ impl HealthArgs {
     async fn check(&self, options: ClientOptions) -> Outcome<String> {
         let bootstrap = std::slice::from_ref(&self.bootstrap_server);
         let client = Client::connect(bootstrap, options).await?;
+        client.check_bootstrap().await?;
         let metadata = client.metadata();
         let unhealthy = |what: &str| Err(Failure::new(format!("unhealthy: {what}")));
         if metadata.controller.is_none() {

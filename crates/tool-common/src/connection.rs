@@ -42,6 +42,8 @@ impl ConnectionArgs {
             on_misadvertised: |error| complain!("warning: {error}"),
             ..ClientOptions::default()
         };
-        Ok(Client::connect(std::slice::from_ref(&self.bootstrap_server), options).await?)
+        let client = Client::connect(std::slice::from_ref(&self.bootstrap_server), options).await?;
+        client.check_bootstrap().await?;
+        Ok(client)
     }
 }

@@ -147,6 +147,14 @@ pub enum StartError {
          cluster's upgrade is not finalized; start without MILENA_BOOTSTRAP_USER until it is"
     )]
     FirstUserCloses,
+    #[error(
+        "zookeeper.connect and {sign} say that there are several brokers, but there is no ZooKeeper, and each would found a \
+         cluster of its own. For one cluster, give every broker these variables, with the ids and hosts of all:\n  \
+         KAFKA_CONTROLLER_QUORUM_VOTERS=1@HOST1:9099,2@HOST2:9099,3@HOST3:9099\n  \
+         KAFKA_MILENA_PEER_LISTENER=0.0.0.0:9099\n\
+         For a broker that stays alone, remove this one:\n  KAFKA_ZOOKEEPER_CONNECT"
+    )]
+    NoVoters { sign: String },
     #[error("metadata quorum: {0}")]
     Quorum(#[from] milena_quorum::OpenError),
     #[error("the heartbeat thread does not start: {0}")]

@@ -153,7 +153,10 @@ pub async fn connect_to(
     let mut pause = Duration::from_millis(100);
     loop {
         let error = match Client::connect(&[bootstrap.to_owned()], client_options.clone()).await {
-            Ok(client) => return Ok(client),
+            Ok(client) => {
+                client.check_bootstrap().await.map_err(|error| Exception::general(error.to_string()))?;
+                return Ok(client);
+            }
             Err(error) => error,
         };
         if !error.is_retriable() {

@@ -1,10 +1,10 @@
 //! Checks before a directory is opened, since opening changes it: refuses data of an Apache Kafka, partitions without a
-//! metadata log, and a new node that would wait forever.
+//! metadata log, and a new node that would wait forever or found a cluster of its own by mistake.
 
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use milena_config::BrokerConfig;
+use milena_config::{BrokerConfig, Layer};
 use milena_import::tree::Pending;
 use milena_log::apache::{ApacheKafka, METADATA_LOG, partitions_in, topics_in};
 use milena_log::fs::RealFs;
@@ -48,7 +48,22 @@ pub(super) fn check(config: &BrokerConfig, dirs: &[&Path]) -> Result<(), StartEr
             return Err(StartError::partitions_without_metadata(dir, meta));
         }
     }
-    Ok(())
+    match sign_of_other_brokers(config) {
+        Some(sign) => Err(StartError::NoVoters { sign }),
+        None => Ok(()),
+    }
+}
+
+/// The setting which shows that the broker expects to find others through ZooKeeper.
+fn sign_of_other_brokers(config: &BrokerConfig) -> Option<String> {
+    if !config.is_set("zookeeper.connect") || !config.quorum().voters.is_empty() {
+        return None;
+    }
+    let mut signs = config.layer(Layer::Static).iter().filter(|(name, value)| {
+        (*name == "broker.id" || name.ends_with(".replication.factor"))
+            && value.trim().parse().is_ok_and(|number: i64| number > 1)
+    });
+    signs.next().map(|(name, value)| format!("{name}={value}"))
 }
 
 fn describe(apache: &ApacheKafka, topics: usize) -> String {
@@ -184,6 +199,33 @@ mod tests {
         assert_eq!(refused(None, "0"), None, "it observes");
         fs::create_dir(root.path().join("raft")).unwrap();
         assert_eq!(refused(Some("broker,controller"), "0"), None, "it is a member");
+    }
+
+    #[test]
+    fn empty_broker_that_expects_others_from_zookeeper_is_refused() {
+        let root = tempfile::tempdir().unwrap();
+        let sign = |lines: &str| {
+            let pairs = lines.split(' ').filter_map(|it| it.split_once('='));
+            let config =
+                BrokerConfig::new(pairs.map(|(name, it)| (name.to_owned(), it.to_owned())).collect());
+            match check(&config.unwrap(), &[root.path()]) {
+                Err(StartError::NoVoters { sign }) => Some(sign),
+                other => other.map(|()| None).unwrap(),
+            }
+        };
+        let factor = "offsets.topic.replication.factor=3";
+        for (lines, want) in [
+            ("zookeeper.connect=z broker.id=2", Some("broker.id=2")),
+            (&format!("zookeeper.connect=z broker.id=1 {factor}"), Some(factor)),
+            ("zookeeper.connect=z broker.id=1 offsets.topic.replication.factor=1", None),
+            ("zookeeper.connect=z broker.id=-1", None),
+            ("zookeeper.connect=z broker.id=2 controller.quorum.voters=1@a:1,2@b:1", None),
+            ("broker.id=2", None),
+        ] {
+            assert_eq!(sign(lines).as_deref(), want, "{lines}");
+        }
+        fs::create_dir(root.path().join("raft")).unwrap();
+        assert_eq!(sign("zookeeper.connect=z broker.id=2"), None, "it has data");
     }
 
     #[test]
