@@ -10,6 +10,7 @@ import functools
 import os
 import pathlib
 import random
+import re
 import signal
 import socket
 import subprocess
@@ -26,6 +27,7 @@ FULL = os.environ.get("MILENA_TEST_FULL") == "1"
 # Set by the short run and the gate.
 SHORT = os.environ.get("MILENA_TEST_SHORT") == "1"
 VENV = "venv-newest" if FULL else "venv-current"
+PEER_SECRET = "the secret of the nodes of a test"
 # Ports that were given away: who has them may not listen yet, or not just now.
 taken = set()
 
@@ -69,6 +71,7 @@ class Broker:
         self.settings = dict(settings or {})
         self.port = free_port(2)
         self.address = f"127.0.0.1:{self.port}"
+        self.gets_secret = True
         self.process = None
         self.pid = None
         # Where the log of the present run begins: a restarted broker says the same words again.
@@ -114,9 +117,16 @@ class Broker:
         command = [str(self.binary or MILENA), "serve"]
         if "log.dirs" not in self.settings:
             command += ["--data-dir", str(self.data)]
-        for key, value in {**listen, **self.settings}.items():
+        secret = {"milena.peer.secret": PEER_SECRET} if self.needs_secret() else {}
+        for key, value in {**listen, **secret, **self.settings}.items():
             command += ["--set", f"{key}={value}"]
         return command
+
+    def needs_secret(self):
+        """Whether the node checks its clients and has a port for other nodes, of which the settings say nothing."""
+        text = " ".join(f"{key}={value}" for key, value in self.settings.items())
+        has_port = "controller.quorum." in text and not re.search("CONTROLLER:S|milena.peer.sec", text)
+        return self.gets_secret and has_port and bool(re.search("authorizer.class.name=org|SASL_|ssl.client.auth", text))
 
     def wait_ready(self, began):
         def trouble():

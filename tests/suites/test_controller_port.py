@@ -12,6 +12,7 @@ from harness.wire import Peer, Refused
 
 pytestmark = pytest.mark.skipif(KIND == "apache", reason="the port is Milena's")
 
+OPEN_ON_PURPOSE = {"milena.peer.security": "off"}
 AUTHORIZER = {"authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer"}
 TOPIC, BROKER, CONTROLLERS = 2, 4, 2
 CLUSTER_AUTHORIZATION_FAILED, INVALID_CONFIG, BROKER_ID_NOT_REGISTERED, UNSUPPORTED_ENDPOINT_TYPE = 31, 40, 102, 115
@@ -63,7 +64,7 @@ def test_controller_without_a_majority_is_not_called_active(tmp_path):
 
 
 def test_client_of_a_controller_needs_permissions(tmp_path):
-    with Cluster(tmp_path, AUTHORIZER, count=1) as cluster:
+    with Cluster(tmp_path, AUTHORIZER | OPEN_ON_PURPOSE, count=1) as cluster:
         assert describe(port_of(cluster))["error_code"] == CLUSTER_AUTHORIZATION_FAILED
         assert alter(port_of(cluster), BROKER, "", "max.connections.per.ip", "1") == CLUSTER_AUTHORIZATION_FAILED
 
@@ -71,7 +72,7 @@ def test_client_of_a_controller_needs_permissions(tmp_path):
 def test_controller_without_an_authorizer_serves_no_client_once_there_are_acls(tmp_path):
     cluster = Isolated(tmp_path, PATIENT, brokers=1, controllers=1)
     broker, at = cluster.brokers[1], cluster.controllers[101].address
-    broker.settings |= AUTHORIZER | {"super.users": "User:ANONYMOUS"}
+    broker.settings |= AUTHORIZER | OPEN_ON_PURPOSE | {"super.users": "User:ANONYMOUS"}
     with cluster:
         assert describe(at)["controller_id"] == 101
         milena(broker, "kafka-acls", "--add", "--allow-principal", "User:shop", "--producer", "--topic", "orders")
@@ -84,7 +85,7 @@ def test_controller_without_an_authorizer_serves_no_client_beside_a_listener_wit
     cluster = Isolated(tmp_path, PATIENT, brokers=1, controllers=1)
     broker = cluster.brokers[1]
     listeners = f"PLAINTEXT://{broker.address},SASL_PLAINTEXT://127.0.0.1:{free_port(1)}"
-    broker.settings |= {
+    broker.settings |= OPEN_ON_PURPOSE | {
         "listeners": listeners,
         "advertised.listeners": listeners,
         "listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,SASL_PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT",

@@ -171,32 +171,3 @@ def test_check_takes_the_settings_that_a_start_script_gave(tmp_path):
     assert [it["address"] for it in json.loads(done.stdout)["ports"]] == [
         f"127.0.0.1:{it}" for it in (port, 8081, 8082)
     ]
-
-
-def test_cluster_that_runs_with_an_open_port_goes_on_and_is_unhealthy_until_it_is_mended(tmp_path):
-    """Its directories are as those of release 0.5.0 after the nodes did not recognise each other."""
-    cluster, _ = encrypted(tmp_path, {"ssl.truststore.location": "", "milena.peer.security": "off"})
-    with cluster:
-        # The operator has chosen the mode. The election of the coordinator may still be under way.
-        until(lambda: milena("cluster", "health", "-b", cluster.bootstrap), meets=lambda it: it[0] == 0)
-    for broker in cluster.brokers.values():
-        del broker.settings["milena.peer.security"]
-    at, flags = ("-b", cluster.bootstrap), cluster.brokers[1].milena_command()[2:]
-
-    def node_port():
-        ports = json.loads(milena("security", "check", "--format", "json", *flags)[1])["ports"]
-        return next(port["stranger"] for port in ports if port["name"] == "nodes")
-
-    with cluster:
-        code, words = milena("cluster", "health", *at)
-        assert code == 1 and "the port for other nodes is open to everyone on 2 brokers" in words, words
-        assert "the port for other nodes of broker 1 is open to everyone" in milena("doctor", *at)[1]
-        assert node_port() == "everything"
-    for broker in cluster.brokers.values():
-        broker.settings["milena.peer.secret"] = SECRET
-    flags = cluster.brokers[1].milena_command()[2:]
-    assert node_port() == "everything", "the port closes only when all nodes have the secret"
-    with cluster:
-        until(lambda: milena("cluster", "health", *at)[0] == 0, lambda: milena("cluster", "health", *at))
-        assert is_closed_to_strangers(cluster)
-        until(lambda: node_port() == "nothing", node_port)

@@ -1,6 +1,5 @@
 //! The ports of the schema registry and of records over HTTP, and the variables of Confluent's images for them.
 
-use crate::listeners::Listener;
 use crate::quorum::join_address;
 use crate::{BrokerConfig, Invalid, Overrides};
 
@@ -56,17 +55,7 @@ impl BrokerConfig {
     /// Whether the settings protect anything. Then services over HTTP need a login: the broker may reach an open listener
     /// that their client cannot.
     pub fn needs_login(&self) -> bool {
-        let asks_for_certificates = |it: &Listener| {
-            self.of_listener(&it.name, "ssl.client.auth")
-                .is_some_and(|it| !it.1.trim().eq_ignore_ascii_case("none"))
-        };
-        !self.authorizer_class_name().trim().is_empty()
-            || self.http_auth() == Some("basic")
-            || self
-                .listeners()
-                .bind
-                .iter()
-                .any(|it| it.protocol.is_sasl() || (it.protocol.is_tls() && asks_for_certificates(it)))
+        self.checks_clients() || self.http_auth() == Some("basic")
     }
 }
 

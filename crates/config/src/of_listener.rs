@@ -35,6 +35,37 @@ impl BrokerConfig {
         })
     }
 
+    /// Whether the node has an authorizer, or a listener that asks its clients for a login or a certificate.
+    pub fn checks_clients(&self) -> bool {
+        !self.authorizer_class_name().trim().is_empty()
+            || self.asks_for_certificates()
+            || self.listeners().bind.iter().any(|it| it.protocol.is_sasl())
+    }
+
+    /// Whether a listener asks its clients for certificates, be it only as an option.
+    pub fn asks_for_certificates(&self) -> bool {
+        let mut encrypted = self.listeners().bind.iter().filter(|it| it.protocol.is_tls());
+        encrypted.any(|it| !self.client_auth(&it.name).eq_ignore_ascii_case("none"))
+    }
+
+    /// Whether a client without credentials may learn the names of all topics and groups at a listener.
+    pub fn shows_names_to_strangers(&self) -> bool {
+        let is_open = |it: &crate::listeners::Listener| {
+            let needs_certificate =
+                it.protocol.is_tls() && self.client_auth(&it.name).eq_ignore_ascii_case("required");
+            !it.protocol.is_sasl() && !needs_certificate
+        };
+        // A listener on loopback is for the tools of this machine.
+        let is_reached = |it: &&crate::listeners::Listener| !crate::quorum::is_loopback(&it.host);
+        !self.checks_clients()
+            || (self.authorizer_class_name().trim().is_empty()
+                && self.listeners().bind.iter().filter(is_reached).any(is_open))
+    }
+
+    fn client_auth(&self, listener: &str) -> &str {
+        self.of_listener(listener, CLIENT_AUTH).map_or("none", |it| it.1.trim())
+    }
+
     /// A listener's own `max.connections` or `max.connection.creation.rate`, with changes at run time.
     pub fn limit_of_listener(&self, listener: &str, key: &str) -> Option<usize> {
         let own = format!("{PREFIX}{}.{key}", listener.to_lowercase());

@@ -6,7 +6,7 @@ use milena_cluster::liveness::broker;
 use milena_cluster::peer_security;
 use milena_config::{budgets, own};
 use milena_listeners::peer::credentials::NodeProof;
-use milena_listeners::peer::node_port::listeners_ask_for_protection;
+use milena_listeners::peer::node_port::must_be_closed;
 use milena_metadata::decide::omitted;
 use milena_peer::security::Mode;
 use milena_replica_manager::spare_space::SpareSpace;
@@ -152,7 +152,7 @@ fn is_node_port_open(services: &Services) -> bool {
         peer_security::of_cluster(&cluster.view.image(), node).or(config.peer_security().parse().ok());
     (peers.security().mode() != Mode::Require || NodeProof::is_public(&config))
         && chosen.is_none_or(|mode| mode == Mode::Require)
-        && listeners_ask_for_protection(&config)
+        && must_be_closed(&config)
 }
 
 fn dirs(services: &Services) -> Vec<DirReport> {

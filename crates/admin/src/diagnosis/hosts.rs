@@ -290,8 +290,8 @@ fn listeners(id: i32, host: &HostReport, max_connections: Option<u64>, out: &mut
     }
     if host.node_port_open {
         let problem = format!(
-            "the port for other nodes of broker {id} is open to everyone, although it is configured as protected: the nodes \
-             do not recognise each other, or their password is empty"
+            "the port for other nodes of broker {id} is open to everyone, although the cluster is protected: not all \
+             nodes recognise each other"
         );
         let fix = "milena.peer.secret=SECRET, the same on every node; restart one after the other";
         out.add(Network, "node-port-open", problem, fix);

@@ -6,6 +6,8 @@ use std::time::Duration;
 use milena_cluster::{Controller, Members, MembersError};
 use milena_config::BrokerConfig;
 use milena_controller::{levels, peer_addresses, peer_mode};
+use milena_listeners::peer::credentials_error::CredentialsError;
+use milena_listeners::sockets::ListenError;
 use milena_log::MetaProperties;
 use milena_metadata::BrokerId;
 use milena_monitoring::http::Startup;
@@ -78,7 +80,10 @@ impl Joined {
             None => formation::alone(data_dir, config.node_id(), cluster_id)?,
         };
         // Noted before there is a metadata log, by which the next start knows that the node has run.
-        if peering.as_ref().is_some_and(|it| it.join_service.security.mode() == Mode::Require) {
+        if peering
+            .as_ref()
+            .is_some_and(|it| !it.is_unused && it.join_service.security.mode() == Mode::Require)
+        {
             data_dir.write_peers_protected(true).map_err(StartError::data_dir(data_dir.root()))?;
         }
         startup.enter("joining the metadata quorum");
@@ -89,6 +94,15 @@ impl Joined {
         {
             let (dir, written) = (data_dir.root().to_path_buf(), membership.meta.cluster_id.clone());
             return Err(StartError::WrongMeta { dir, written, found: found.to_owned() });
+        }
+        // Others may have joined a node that names none of them. It would shut them out.
+        let has_others = || {
+            let status = quorum.cluster.status();
+            status.voters.len() > 1
+                || quorum.committed.image().brokers().any(|it| it.id != BrokerId(config.node_id()))
+        };
+        if peering.as_ref().is_some_and(|it| it.is_unused) && has_others() {
+            return Err(ListenError::Credentials(Box::new(CredentialsError::OpenPort)).into());
         }
         let controller =
             Controller::new(quorum.cluster.clone(), quorum.peers.clone(), quorum.committed.clone());

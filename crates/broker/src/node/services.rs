@@ -20,30 +20,18 @@ use milena_share_manager::{PartitionService, Shares};
 use milena_tier_manager::{Downloads, TierManager};
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
-use tracing::warn;
 
 use crate::node::coordinators::Coordinators;
-use crate::node::formation::Peering;
 use crate::node::load_samples;
 use crate::node::member::Member;
 
-/// The authorizer. Warns if the port for other nodes is less protected than the listeners.
+/// The authorizer.
 pub(crate) fn access(member: &Member, bound: &[Bound]) -> Result<Arc<Access>, AccessError> {
     let tokens = tokens(bound);
     let token_listeners = tokens.iter().map(|it| (it.listener().to_owned(), it.reads_groups())).collect();
     let prefixes = tokens.iter().filter_map(|it| it.user_prefix()).map(str::to_owned);
     let access = Access::new(&member.config, Arc::clone(&member.view))?.with_token_listeners(token_listeners);
-    let access = Arc::new(access.with_token_prefixes(prefixes.collect()));
-    let is_protected = |bound: &Bound| bound.tls.is_some() || bound.sasl.is_some();
-    let is_open = |peering: &Peering| !peering.join_service.security.has_credentials();
-    if member.peering.as_ref().is_some_and(is_open) && (access.has_rules() || bound.iter().any(is_protected))
-    {
-        warn!(
-            "clients are checked, but other nodes are not: anyone who reaches the port for other nodes can read and change \
-             everything; set milena.peer.secret to the same text on every node"
-        );
-    }
-    Ok(access)
+    Ok(Arc::new(access.with_token_prefixes(prefixes.collect())))
 }
 
 /// The checks of tokens, one for each listener that takes any.

@@ -117,7 +117,9 @@ impl Port {
         let is_console_open = config.console_trust() == "all" && !config.needs_login();
         let (admits, anonymous_access) = match config.http_auth() {
             Some("basic") => ("users who may describe the cluster", AnonymousAccess::Probe),
-            None if has_authorizer(config) => ("programs on this machine", AnonymousAccess::Probe),
+            None if !config.shows_names_to_strangers() => {
+                ("programs on this machine", AnonymousAccess::Probe)
+            }
             _ if is_console_open && config.console() == "full" => ("everyone", AnonymousAccess::Everything),
             _ if is_console_open && config.console() == "read" => ("everyone", AnonymousAccess::ReadRecords),
             _ if config.console() != "off" && !config.needs_login() => {

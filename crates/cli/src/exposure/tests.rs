@@ -107,8 +107,7 @@ fn port_for_nodes_is_open_without_a_proof() {
         (&by_login, None),
         // A single node that cannot recognise others lets none in.
         (&by_login[..5], None),
-        // Dedicated controllers with PLAINTEXT cannot prove themselves.
-        (&beside_plain_controller, Some(with_secret.as_str())),
+        (&beside_plain_controller, None),
     ] {
         let loaded = load(settings);
         let found = found(&node(&loaded));
@@ -116,7 +115,7 @@ fn port_for_nodes_is_open_without_a_proof() {
         assert!(found.len() <= 1, "{found:?}");
     }
     let empty = login.replace("Kx72", "");
-    let loaded = load(&[&by_login[..5], &[empty.as_str()]].concat());
+    let loaded = load(&[&by_login[..5], &[empty.as_str(), "milena.peer.security=prefer"]].concat());
     let node_port = NodePort::of(&loaded.broker, EarlierRun::Protected).ok();
     let ports: Vec<_> =
         Port::all(&loaded.broker, node_port).into_iter().filter(|it| it.name == "nodes").collect();

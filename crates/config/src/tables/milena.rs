@@ -120,7 +120,7 @@ settings! { BrokerConfig part 9 MILENA:
     /// address taken runs without it.
     http_listener: "milena.http.listener", Text = "127.0.0.1:9644", Any, ReadOnly, Now;
     /// Access to metrics and the reasons of probes: `none` shows them to all, `basic` to users of the cluster who may
-    /// describe it. Unset, it is `none` without an authorizer; with one only this machine may see them.
+    /// describe it. Unset, only this machine may see them, unless a listener shows all topics to a client without credentials.
     http_auth: "milena.http.auth", MaybeText = null, OneOf(&["none", "basic"]), ReadOnly, Now;
     /// Whether metrics and probes are encrypted: `SSL` or `PLAINTEXT`. Key and certificate are those of
     /// `listener.name.http.ssl.keystore.location`, or else the general ones.

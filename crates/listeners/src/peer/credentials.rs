@@ -145,8 +145,8 @@ pub(super) fn replaces_login(config: &BrokerConfig, listener: &str) -> bool {
     all[..used].iter().any(|(_, protocol)| protocol.is_sasl())
 }
 
-/// The user and password with which this node would log in to others, and the users whom it lets in as nodes. A node can do
-/// everything, so these are only users who may do so as clients, too.
+/// The user and password with which this node would log in to others, and the users whom it lets in as nodes. Where clients
+/// are checked, the JAAS text may have their passwords too, so only super users count.
 fn login(config: &BrokerConfig, listener: &str) -> Option<NodeSecrets> {
     let names = [config.sasl_mechanism_controller_protocol(), config.sasl_mechanism_inter_broker_protocol()];
     let mut mechanisms = names.iter().filter_map(|name| name.parse().ok()).chain(Mechanism::ALL);
@@ -157,12 +157,11 @@ fn login(config: &BrokerConfig, listener: &str) -> Option<NodeSecrets> {
     })?;
     // The authorizer reports what is wrong with them.
     let super_users = super_users(config.super_users()).map(|(users, _)| users).unwrap_or_default();
-    let has_rules = !config.authorizer_class_name().trim().is_empty();
     // An empty password lets no client in.
     let nodes = users
         .into_iter()
         .filter(|(_, password)| !password.expose().is_empty())
-        .filter(|(name, _)| !has_rules || super_users.contains(&Principal::user(name)));
+        .filter(|(name, _)| !config.checks_clients() || super_users.contains(&Principal::user(name)));
     Some(NodeSecrets::new([own], nodes))
 }
 
@@ -195,9 +194,9 @@ mod tests {
     }
 
     #[test]
-    fn empty_password_of_another_user_proves_no_node() {
-        let node = login(&config(&[]), "SASL_PLAINTEXT").unwrap();
-        for (user, password, want) in [("shop", "shop", true), ("unset", "", false)] {
+    fn without_an_authorizer_only_a_super_user_with_a_password_proves_a_node() {
+        let node = login(&config(&[("super.users", "User:two;User:unset")]), "SASL_PLAINTEXT").unwrap();
+        for (user, password, want) in [("two", "two", true), ("shop", "shop", false), ("unset", "", false)] {
             let proofs = NodeSecrets::new([(user.to_owned(), password.into())], []).prove(&[7; 32], 2);
             assert_eq!(node.judge(&[7; 32], 2, &proofs).is_some(), want, "{user}");
         }

@@ -29,6 +29,13 @@ pub enum CredentialsError {
          every node; `openssl rand -base64 24` makes one"
     )]
     NoProof(String),
+    /// Clients are checked, and the settings have nothing to prove a node with.
+    #[error(
+        "clients are checked, but other nodes are not: any of them could join and read all records. Add this line to every \
+         node, with the same text; `openssl rand -base64 24` makes one:\n  milena.peer.secret=SECRET\n\
+         If the port for other nodes is open on purpose, set milena.peer.security=off"
+    )]
+    OpenPort,
     /// The login of the brokers is one that everyone knows.
     #[error(
         "the password of the brokers in the JAAS text is empty, so everyone could join as a node: give it a value, or set \

@@ -35,6 +35,8 @@ pub struct Certificates {
     access: Access,
     /// Kafka would ask for a login, such as a token, so a certificate of a trusted authority gives no permission.
     replaces_login: bool,
+    /// Clients have certificates too, so a right that all of them have proves no node.
+    clients_have_certificates: bool,
     /// Has the access control lists, once the node has joined its cluster.
     pub committed: OnceLock<Committed>,
 }
@@ -75,6 +77,7 @@ impl Certificates {
             names,
             access,
             replaces_login,
+            clients_have_certificates: config.asks_for_certificates(),
             committed,
         }))
     }
@@ -156,7 +159,12 @@ impl NodeCertificates for Certificates {
             return false;
         }
         let name = Certificate::read(certificate).ok().and_then(|it| self.names.name(&it.subject));
-        name.is_some_and(|name| self.has_cluster_action(Principal::user(&name), from))
+        let has_right = name.is_some_and(|name| self.has_cluster_action(Principal::user(&name), from));
+        if self.clients_have_certificates {
+            // No ACL names the user without a name, so it has only the rights of all.
+            return has_right && !self.has_cluster_action(Principal::user(""), from);
+        }
+        has_right
             // Kafka's nodes are anonymous on a listener that asks for no certificate.
             || !self.settings.requires_certificates() && self.has_cluster_action(Principal::anonymous(), from)
     }

@@ -36,34 +36,44 @@ impl NodePort {
     pub fn of(config: &BrokerConfig, earlier: EarlierRun) -> Result<Self, CredentialsError> {
         let proof = NodeProof::of(config)?;
         let is_alone = !config.quorum().names_others(config.node_id());
-        // A cluster that already runs with such a password goes on, and is reported as unhealthy.
-        if earlier == EarlierRun::None
+        let (chosen, must_close) = (config.peer_security().parse().ok(), must_be_closed(config));
+        let is_open_on_purpose = chosen.is_some_and(|mode| mode != Mode::Require);
+        if must_close
+            && !is_open_on_purpose
             && config.quorum().listen.is_some()
             && NodeProof::is_public(config)
-            && listeners_ask_for_protection(config)
         {
             return Err(CredentialsError::EmptyPassword);
         }
-        Ok(match (config.peer_security().parse().ok(), proof) {
+        Ok(match (chosen, proof) {
             (Some(mode), None) if mode >= Mode::Prefer => {
                 return Err(CredentialsError::Missing(mode.name().to_owned()));
             }
             (Some(Mode::Require), Some(proof)) => Self::Closed(proof),
             (Some(_), _) => Self::Open(proof),
-            (None, Some(proof)) => {
-                let is_asked = proof == NodeProof::Secret || is_alone || listeners_ask_for_protection(config);
-                match earlier {
-                    EarlierRun::Protected => Self::Closed(proof),
-                    EarlierRun::None if is_asked => Self::Closed(proof),
-                    _ => Self::Closing(proof),
+            (None, Some(proof)) => match earlier {
+                EarlierRun::Protected => Self::Closed(proof),
+                EarlierRun::None if proof == NodeProof::Secret || is_alone || must_close => {
+                    Self::Closed(proof)
                 }
-            }
-            (None, None) => match protected_controller_listener(config) {
-                Some(_) if earlier == EarlierRun::Unprotected => Self::Open(None),
-                Some(_) if is_alone => Self::Unused,
-                Some(listener) => return Err(CredentialsError::NoProof(listener.to_owned())),
-                None => Self::Open(None),
+                // Its controllers have nothing to prove themselves with, so the port would never close.
+                EarlierRun::Unprotected
+                    if must_close
+                        && proof != NodeProof::Secret
+                        && !config.roles().controller
+                        && !listeners_ask_for_protection(config) =>
+                {
+                    return Err(CredentialsError::OpenPort);
+                }
+                _ => Self::Closing(proof),
             },
+            (None, None) if !must_close => Self::Open(None),
+            (None, None) if is_alone => Self::Unused,
+            (None, None) => {
+                let listener = protected_controller_listener(config);
+                return Err(listener
+                    .map_or(CredentialsError::OpenPort, |it| CredentialsError::NoProof(it.to_owned())));
+            }
         })
     }
 
@@ -76,6 +86,11 @@ impl NodePort {
     pub fn mode(self, config: &BrokerConfig) -> Mode {
         if self.is_closed() { Mode::Require } else { config.peer_security().parse().unwrap_or(Mode::Prefer) }
     }
+}
+
+/// Whether the settings protect anything that a strange node could get around.
+pub fn must_be_closed(config: &BrokerConfig) -> bool {
+    config.checks_clients() || listeners_ask_for_protection(config)
 }
 
 /// Whether Kafka's listener settings say that the port for other nodes is protected. A controller listener with
@@ -98,6 +113,7 @@ mod tests {
 
     const THREE: &str = "controller.quorum.voters=1@a:9093,2@b:9093,3@c:9093";
     const ALONE: &str = "controller.quorum.voters=1@a:9093";
+    const AUTHORIZER: &str = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer";
     const KEY: &str = "ssl.keystore.location=node.pem";
     const TRUST: &str = "ssl.truststore.location=ca.pem";
 
@@ -117,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn empty_password_of_the_brokers_stops_only_a_new_node() {
+    fn empty_password_of_the_brokers_stops_the_start() {
         let login = |password: &str| {
             format!(
                 "listener.name.controller.plain.sasl.jaas.config=\
@@ -129,7 +145,7 @@ mod tests {
             (&[THREE, &empty][..], EarlierRun::None, Err(CredentialsError::EmptyPassword.to_string())),
             (&[THREE, &given], EarlierRun::None, Ok(NodePort::Closed(NodeProof::Login))),
             (&[THREE, &empty, secret], EarlierRun::None, Ok(NodePort::Closed(NodeProof::Secret))),
-            (&[THREE, &empty], EarlierRun::Unprotected, Ok(NodePort::Closing(NodeProof::Login))),
+            (&[THREE, &empty], EarlierRun::Unprotected, Err(CredentialsError::EmptyPassword.to_string())),
         ] {
             assert_eq!(port("SASL_PLAINTEXT", more, earlier), want, "{more:?} {earlier:?}");
         }
@@ -142,14 +158,21 @@ mod tests {
         use NodeProof::{Certificate, Secret};
         let (new, secret) = (EarlierRun::None, "milena.peer.secret=0123456789abcdef");
         let no_proof = Err(CredentialsError::NoProof("CONTROLLER".to_owned()).to_string());
+        let open = Err(CredentialsError::OpenPort.to_string());
         for (protocol, more, earlier, want) in [
             ("SSL", &[THREE, TRUST][..], new, Ok(Closed(Certificate))),
             ("SSL", &[THREE, TRUST], Protected, Ok(Closed(Certificate))),
             ("SSL", &[THREE, TRUST], Unprotected, Ok(Closing(Certificate))),
             ("SSL", &[THREE, TRUST, "milena.peer.security=prefer"], new, Ok(Open(Some(Certificate)))),
             ("SSL", &[THREE], new, no_proof.clone()),
-            ("SSL", &[THREE], Protected, no_proof),
-            ("SSL", &[THREE], Unprotected, Ok(Open(None))),
+            ("SSL", &[THREE], Protected, no_proof.clone()),
+            ("SSL", &[THREE], Unprotected, no_proof),
+            ("PLAINTEXT", &[THREE, AUTHORIZER], new, open.clone()),
+            ("PLAINTEXT", &[THREE, AUTHORIZER], Unprotected, open),
+            ("PLAINTEXT", &[THREE, AUTHORIZER, "milena.peer.security=off"], new, Ok(Open(None))),
+            ("PLAINTEXT", &[THREE, AUTHORIZER, secret], Unprotected, Ok(Closing(Secret))),
+            ("PLAINTEXT", &[THREE, AUTHORIZER, TRUST], new, Ok(Closed(Certificate))),
+            ("PLAINTEXT", &[ALONE, AUTHORIZER], Unprotected, Ok(Unused)),
             ("SSL", &[THREE, secret], new, Ok(Closed(Secret))),
             ("SSL", &[ALONE], new, Ok(Unused)),
             ("PLAINTEXT", &[THREE], new, Ok(Open(None))),

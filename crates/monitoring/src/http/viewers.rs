@@ -65,7 +65,7 @@ impl Viewers {
                 }
                 Self::Users(Box::new(Users::new(config)?))
             }
-            None if !config.authorizer_class_name().trim().is_empty() => {
+            None if !config.shows_names_to_strangers() => {
                 if is_open {
                     info!(
                         "metrics and the reasons of probes are shown on this machine only; set milena.http.auth=basic to show \

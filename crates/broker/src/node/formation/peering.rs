@@ -35,6 +35,8 @@ pub(crate) struct Peering {
     pub(crate) routes: Routes,
     /// Ends the streams of all services when the node stops.
     pub(crate) closing: CancellationToken,
+    /// Whether the port admits no other node.
+    pub(crate) is_unused: bool,
     identity: Arc<OnceLock<Identity>>,
     serving: Vec<JoinHandle<()>>,
     certificates: Option<Arc<Certificates>>,
@@ -92,7 +94,8 @@ impl Peering {
             }))
         });
         let serving = serving.collect();
-        Ok(Some(Self { join_service, routes, closing, identity, serving, certificates }))
+        let is_unused = port == NodePort::Unused;
+        Ok(Some(Self { join_service, routes, closing, is_unused, identity, serving, certificates }))
     }
 
     /// Lets the access control lists in the metadata decide which certificates are those of nodes.
