@@ -203,6 +203,13 @@ groups:
         annotations:
           summary: "The certificate of {{ $labels.listener }} on {{ $labels.instance }} expires within two weeks."
           action: "Replace its file. The broker reads it without a restart."
+      - alert: MilenaRenewalRefused
+        expr: milena_tls_renewal_refused > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.listener }} on {{ $labels.instance }} has not taken its renewed certificate."
+          action: "`milena doctor` says why. Correct the file before the broker restarts."
       - alert: MilenaMirrorNeedsDecision
         expr: milena_mirror_topics{state="failed"} > 0 or milena_mirror_lost_records > 0
         labels: {severity: critical}

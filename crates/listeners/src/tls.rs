@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime};
 
-use arc_swap::ArcSwap;
+use arc_swap::{ArcSwap, ArcSwapOption};
 use milena_cluster::Committed;
 use milena_config::listeners::Listener;
 use milena_config::{BrokerConfig, Overrides};
@@ -36,6 +36,8 @@ pub struct ListenerTls {
     is_ignored: AtomicBool,
     current: ArcSwap<InUse>,
     reloading: Mutex<()>,
+    /// Why the last renewal was not taken.
+    refusal: ArcSwapOption<String>,
 }
 
 struct InUse {
@@ -76,6 +78,7 @@ impl ListenerTls {
             is_ignored: AtomicBool::new(false),
             current: ArcSwap::from_pointee(InUse { settings, server }),
             reloading: Mutex::default(),
+            refusal: ArcSwapOption::empty(),
         }))
     }
 
@@ -91,6 +94,11 @@ impl ListenerTls {
     /// Seconds until the certificate expires; negative if it has.
     pub fn seconds_left(&self) -> i64 {
         seconds_until(self.current.load().server.certificate.expires)
+    }
+
+    /// Why the files are not in use. The next start would serve them as they are.
+    pub fn refusal(&self) -> Option<String> {
+        self.refusal.load().as_deref().cloned()
     }
 
     /// The settings from which the certificate in use was read.
@@ -162,8 +170,9 @@ impl ListenerTls {
             files.extend(wanted);
         }
         let now = FileStamps::of(&files);
-        if now != before {
-            self.reload(true);
+        // A certificate that was not valid yet becomes so without a change of its file.
+        if now != before || self.refusal.load().is_some() {
+            self.reload(now != before);
         }
         now
     }
@@ -173,28 +182,30 @@ impl ListenerTls {
         let _turn = self.reloading.lock().unwrap();
         let (wanted, in_use) = (Settings::clone(&self.wanted.load()), self.settings());
         let is_other = wanted != in_use;
-        let is_ignored = !self.replace(wanted) && is_other;
+        let refusal = self.replace(wanted).err().map(|error| Arc::new(error.to_string()));
+        let is_ignored = refusal.is_some() && is_other;
         self.is_ignored.store(is_ignored, Ordering::Relaxed);
-        if is_ignored && have_files_changed {
-            self.replace(in_use);
+        let warn = |error: &str| {
+            warn!(listener = self.listener, %error, "changed certificates not used; the earlier ones stay in use");
+        };
+        if self.refusal.swap(refusal.clone()) != refusal || have_files_changed {
+            refusal.inspect(|error| warn(error));
+        }
+        if is_ignored
+            && have_files_changed
+            && let Err(error) = self.replace(in_use)
+        {
+            warn(&error.to_string());
         }
     }
 
-    /// Returns whether new connections use these settings.
-    fn replace(&self, settings: Settings) -> bool {
-        let listener = &self.listener;
-        match self.read(&settings) {
-            Ok(server) => {
-                let (subject, files) = (server.certificate.subject.clone(), settings.files());
-                self.current.store(Arc::new(InUse { settings, server }));
-                info!(listener, subject, ?files, "certificates read again: new connections use them");
-                true
-            }
-            Err(error) => {
-                warn!(listener, %error, "changed certificates not used; the earlier ones stay in use");
-                false
-            }
-        }
+    /// Makes new connections use these settings.
+    fn replace(&self, settings: Settings) -> Result<(), Error> {
+        let server = self.read(&settings)?;
+        let (subject, files) = (server.certificate.subject.clone(), settings.files());
+        self.current.store(Arc::new(InUse { settings, server }));
+        info!(listener = self.listener, subject, ?files, "certificates read again: new connections use them");
+        Ok(())
     }
 
     /// The configuration of `settings`, if its files are complete, fit together, and may replace those in use.
@@ -312,11 +323,11 @@ pub(crate) mod tests {
         for useless in [&renewed[..renewed.len() / 2], &certificate("another subject"), ""] {
             std::fs::write(&file, useless).unwrap();
             tls.reload_if_changed(seen.clone());
-            assert!(Arc::ptr_eq(&tls.config(), &first));
+            assert!(Arc::ptr_eq(&tls.config(), &first) && tls.refusal().is_some());
         }
         std::fs::write(&file, renewed).unwrap();
         tls.reload_if_changed(seen);
-        assert!(!Arc::ptr_eq(&tls.config(), &first));
+        assert!(!Arc::ptr_eq(&tls.config(), &first) && tls.refusal().is_none());
     }
 
     #[test]

@@ -117,6 +117,11 @@ fn host(services: &Services) -> HostReport {
         memory_limit_bytes: platform::memory_limit(),
         connections: services.meters.connections(),
         certificate_seconds: certificates.collect(),
+        refused_certificates: services
+            .certificates
+            .iter()
+            .filter_map(|it| Some((it.listener.clone(), it.refusal()?)))
+            .collect(),
         node_port_open: is_node_port_open(services),
         stop: Some(Readiness::of(services).into_report()),
         dirs: dirs(services),

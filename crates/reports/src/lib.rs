@@ -306,7 +306,9 @@ pub struct HostReport {
     pub connections: u64,
     /// Seconds until the certificate of each encrypted listener expires.
     pub certificate_seconds: BTreeMap<String, i64>,
-    /// Whether the port for other nodes lets everyone in, although the listeners are configured to protect it.
+    /// By listener: why its renewed certificate is not in use.
+    pub refused_certificates: BTreeMap<String, String>,
+    /// Whether the port for other nodes lets everyone in, although the cluster is protected.
     pub node_port_open: bool,
     /// The administrator that the cluster has created by itself. Its ACLs close no resource.
     pub first_user: Option<String>,

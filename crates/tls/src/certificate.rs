@@ -25,6 +25,10 @@ pub struct Certificate {
     pub expires: SystemTime,
     /// Subject alternative names.
     pub names: BTreeSet<String>,
+    /// The subject of its issuer.
+    pub issuer: String,
+    /// The subjects of the intermediate authorities that are served with it.
+    pub intermediates: BTreeSet<String>,
 }
 
 impl Certificate {
@@ -34,6 +38,8 @@ impl Certificate {
         let names = certificate.subject_alternative_name().ok().flatten();
         Ok(Self {
             subject: to_rfc2253(certificate.subject()),
+            issuer: to_rfc2253(certificate.issuer()),
+            intermediates: BTreeSet::new(),
             begins: time(certificate.validity().not_before.timestamp()),
             expires: time(certificate.validity().not_after.timestamp()),
             names: names
@@ -42,6 +48,20 @@ impl Certificate {
                 .map(ToString::to_string)
                 .collect(),
         })
+    }
+
+    /// This certificate as it is served with the next one of its chain. It is valid only while both are, and its issuer is
+    /// the one that clients must know.
+    pub(crate) fn followed_by(mut self, next: Self) -> Self {
+        if next.subject != next.issuer {
+            self.intermediates.insert(next.subject);
+        }
+        Self {
+            begins: self.begins.max(next.begins),
+            expires: self.expires.min(next.expires),
+            issuer: next.issuer,
+            ..self
+        }
     }
 
     pub fn is_valid_at(&self, now: SystemTime) -> bool {

@@ -26,7 +26,10 @@ pub(crate) fn identity(
         let public = key.public_key().ok_or(Problem::KeyDoesNotFit)?;
         let chain = chain(&material.certificates, &public)?;
         if let Some(leaf) = chain.first() {
-            let leaf = Certificate::read(leaf)?;
+            let follow = |leaf: Certificate, next: &CertificateDer<'_>| {
+                Certificate::read(next).map(|it| leaf.followed_by(it))
+            };
+            let leaf = chain[1..].iter().try_fold(Certificate::read(leaf)?, follow)?;
             // Not `with_single_cert`: it refuses certificates of version 1, which clients accept.
             return Ok((Arc::new(CertifiedKey::new(chain, key)), leaf));
         }
@@ -52,9 +55,13 @@ fn chain(
     let (mut chain, mut next) = (Vec::new(), leaf);
     while let Some((der, certificate)) = next {
         chain.push((*der).clone());
-        next = parsed.iter().find(|(other, it)| {
-            it.subject().as_raw() == certificate.issuer().as_raw() && !chain.contains(other)
+        let issuers = parsed.iter().filter(|(other, it)| {
+            it.subject().as_raw() == certificate.issuer().as_raw()
+                && it.subject().as_raw() != certificate.subject().as_raw()
+                && !chain.contains(other)
         });
+        // A file may still have the earlier certificate of an authority. The first valid one counts.
+        next = issuers.min_by_key(|(_, it)| !it.validity().is_valid());
     }
     Ok(chain)
 }

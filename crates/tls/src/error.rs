@@ -80,6 +80,11 @@ pub enum Problem {
     /// A renewed certificate has expired or is not valid yet.
     #[error("the renewed certificate has expired or is not valid yet")]
     NotValidNow,
+    /// A renewed certificate lacks an authority that was served with the old one.
+    #[error(
+        "the renewed certificate lacks that of its intermediate authority {0}, which clients need; add it to the file"
+    )]
+    LostIntermediate(String),
     /// A renewed certificate has another subject.
     #[error("the renewed certificate has another subject; to allow that, set this to true")]
     OtherSubject,

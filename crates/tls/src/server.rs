@@ -83,11 +83,15 @@ impl Settings {
         })
     }
 
-    /// Checks that a renewed certificate may take the place of `old`: it must be valid, and Kafka refuses another subject
+    /// Checks that a renewed certificate may take the place of `old`: it must be valid and keep the
+    /// intermediate that it needs. Kafka also refuses another subject
     /// and lost names, unless settings allow them.
     pub fn check_renewal(&self, old: &Certificate, new: &Certificate, now: SystemTime) -> Result<(), Error> {
         if old.is_valid_at(now) && !new.is_valid_at(now) {
             return Err(self.store_error(KEYSTORE, Problem::NotValidNow));
+        }
+        if old.intermediates.contains(&new.issuer) {
+            return Err(self.store_error(KEYSTORE, Problem::LostIntermediate(new.issuer.clone())));
         }
         if old.subject != new.subject && !self.is_on(DN_CHANGES) {
             return Err(self.error(DN_CHANGES, Problem::OtherSubject));

@@ -296,6 +296,11 @@ fn listeners(id: i32, host: &HostReport, max_connections: Option<u64>, out: &mut
         let fix = "milena.peer.secret=SECRET, the same on every node; restart one after the other";
         out.add(Network, "node-port-open", problem, fix);
     }
+    for (listener, why) in &host.refused_certificates {
+        let problem =
+            format!("listener {listener} on broker {id} has not taken its renewed certificate: {why}");
+        out.add(Network, "refused-certificate", problem, "correct the file before the broker restarts");
+    }
     for (listener, seconds) in &host.certificate_seconds {
         let when = match seconds.div_euclid(86_400) {
             ..0 => "has expired".to_owned(),

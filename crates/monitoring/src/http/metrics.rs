@@ -260,6 +260,11 @@ fn traffic(page: &mut Page, services: &Services) {
         for certificate in &services.certificates {
             family.sample(&[("listener", &certificate.listener)], certificate.seconds_left());
         }
+        let help = "1 if a listener has not taken its renewed certificate.";
+        let mut family = page.family("milena_tls_renewal_refused", Kind::Gauge, help);
+        for certificate in &services.certificates {
+            family.sample(&[("listener", &certificate.listener)], u8::from(certificate.refusal().is_some()));
+        }
     }
 }
 

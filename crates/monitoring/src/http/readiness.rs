@@ -51,6 +51,10 @@ impl Readiness {
         let stalls = crate::progress::report(services).stalls(services.cluster.broker_id.0);
         readiness.stalls = stalls.into_iter().map(|it| it.problem).collect();
         readiness.reasons.extend(services.tokens.iter().filter_map(|tokens| tokens.missing_keys()));
+        let expired = services.certificates.iter().filter(|it| it.seconds_left() < 0);
+        readiness
+            .reasons
+            .extend(expired.map(|it| format!("the certificate of listener {} has expired", it.listener)));
         // Without a lease this broker acknowledges nothing, even if its metadata shows it as a leader.
         if !services.partitions.may_lead() {
             readiness.reasons.push("holds no lease of the controller".to_owned());
