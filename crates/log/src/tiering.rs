@@ -17,6 +17,8 @@ pub struct SegmentOutline {
     pub bytes: u64,
     /// The time that counts for local retention.
     pub time_ms: i64,
+    /// The time of its first batch, where that is known and earlier.
+    pub first_time_ms: i64,
 }
 
 impl Log {
@@ -24,7 +26,9 @@ impl Log {
     pub fn outline_from(&self, offset: Offset) -> Vec<SegmentOutline> {
         let outline = |at: usize| {
             let (it, end) = (&self.segments[at], self.segment_end(at));
-            SegmentOutline { start: it.base_offset, end, bytes: it.size, time_ms: it.local_time() }
+            let time_ms = it.local_time();
+            let first_time_ms = it.first_timestamp.map_or(time_ms, |first| first.min(time_ms));
+            SegmentOutline { start: it.base_offset, end, bytes: it.size, time_ms, first_time_ms }
         };
         (self.segment_of(offset)..self.segments.len()).map(outline).collect()
     }

@@ -113,7 +113,12 @@ pub(crate) struct Expiry {
 impl Schedule {
     /// For a new leader. It looks for what its predecessor has left once that is due for deletion.
     pub fn new(replica: &Replica, timing: Timing) -> Self {
-        Self::with(replica.tier().map(|it| it.uploaded_ms), timing)
+        // Before the first upload, the oldest record tells how long earlier leaders have waited.
+        let oldest_ms = || {
+            let first = replica.log().outline_from(replica.local_start()).into_iter().find(|it| it.bytes > 0);
+            first.map(|it| it.first_time_ms)
+        };
+        Self::with(replica.tier().map(|it| it.uploaded_ms).or_else(oldest_ms), timing)
     }
 
     fn with(pending_since_ms: Option<i64>, timing: Timing) -> Self {

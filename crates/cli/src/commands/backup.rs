@@ -79,6 +79,9 @@ impl BackupCommand {
             }
             error => Failure::new(error.to_string()),
         })?;
+        if verified.restored.partitions.iter().all(|it| it.start >= it.end) {
+            verified.problems.push("the backup has no records".to_owned());
+        }
         // Offsets grow older while records are not uploaded.
         let complete_ms = verified.restored.offsets_ms.or(verified.backups_ms.last().copied()).unwrap_or(0);
         if max_age.is_some_and(|it| time::now_ms() - complete_ms > it.as_millis() as i64) {
