@@ -197,6 +197,13 @@ groups:
         annotations:
           summary: "Producers wait long for {{ $labels.instance }}."
           action: "`milena cluster events --kind slow-request` shows where the time went."
+      - alert: MilenaBrokerLacksListener
+        expr: milena_lacking_listeners > 0
+        for: 10m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} lacks a listener of the other brokers, whose clients cannot reach it."
+          action: "`milena doctor` names the listener. Add it to the broker's settings, and restart it."
       - alert: MilenaCertificateExpires
         expr: milena_tls_certificate_expiry_seconds < 14 * 86400
         labels: {severity: warning}

@@ -94,6 +94,13 @@ pub(crate) fn write_faults(id: i32, report: &StorageReport) -> Option<String> {
     Some(format!("broker {id} cannot write {}: {error}", crate::some_of(Vec::from_iter(names))))
 }
 
+/// A sentence about a listener of other brokers that this one does not have.
+pub(crate) fn lacking_listener(id: i32, listener: &str) -> String {
+    format!(
+        "broker {id} lacks the listener {listener} of other brokers, so its clients cannot reach what broker {id} leads"
+    )
+}
+
 /// The problem and the way on, if brokers have met nodes with another history of the cluster.
 pub(crate) fn other_histories<'a>(
     reports: impl Iterator<Item = &'a StorageReport>,

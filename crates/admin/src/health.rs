@@ -76,6 +76,7 @@ impl Health {
         let mut judged = judged
             .with_failed_directories(hosts.iter().filter_map(|(id, it)| Some((*id, it.as_ref().ok()?))))
             .with_scrubs(hosts.iter().filter_map(|(id, it)| Some((*id, it.as_ref().ok()?))))
+            .with_listeners(hosts.iter().filter_map(|(id, it)| Some((*id, it.as_ref().ok()?))))
             .with_open_node_ports(hosts.values().flatten());
         let answering = Vec::from_iter(hosts.iter().filter(|(_, it)| it.is_ok()).map(|(id, _)| *id));
         // Without a controller nothing works anyway, and each question would wait for an election.
@@ -116,6 +117,7 @@ impl Health {
             .with_key_faults(found.hosts.iter().map(|(id, it)| (id, &it.report.tokens)))
             .with_failed_directories(found.hosts.iter().map(|(id, it)| (*id, &it.report)))
             .with_scrubs(found.hosts.iter().map(|(id, it)| (*id, &it.report)))
+            .with_listeners(found.hosts.iter().map(|(id, it)| (*id, &it.report)))
             .with_open_node_ports(found.hosts.values().map(|it| &it.report))
             .with_misadvertised(found.misadvertised.clone())
     }
@@ -171,6 +173,22 @@ impl Health {
         }
         let are_all = scrubs.len() >= self.brokers + self.fenced_brokers.len();
         self.verified_ms = scrubs.iter().map(|(_, it)| it.verified_ms).min().flatten().filter(|_| are_all);
+        self
+    }
+
+    /// Adds the listeners that shut their clients out. One that only few brokers have may be meant for their tools.
+    fn with_listeners<'a>(mut self, hosts: impl Iterator<Item = (i32, &'a HostReport)>) -> Self {
+        for (id, host) in hosts {
+            let lacking = host.lacking_listeners.iter().filter(|(_, is_usual)| **is_usual);
+            self.reasons.extend(lacking.map(|(name, _)| conditions::lacking_listener(id, name)));
+            let expired = host.certificate_seconds.iter().filter(|(_, seconds)| **seconds < 0);
+            self.reasons.extend(
+                expired.map(|(name, _)| {
+                    format!("the certificate of listener {name} on broker {id} has expired")
+                }),
+            );
+        }
+        self.healthy &= self.reasons.is_empty();
         self
     }
 

@@ -68,6 +68,7 @@ pub enum Wait {
     Reassignment(String),
     NoRelief(BrokerId),
     TooFullToFill(BrokerId),
+    LacksListener(BrokerId, String),
     Busy { broker: BrokerId, left_ms: i64 },
 }
 
@@ -148,6 +149,12 @@ impl fmt::Display for Wait {
                 f,
                 "the disk of broker {broker} is filling up and no replica can move; add a broker or shorten retention"
             ),
+            Self::LacksListener(broker, name) => {
+                write!(
+                    f,
+                    "broker {broker} lacks the listener {name} of the others; it gets its share when it has that"
+                )
+            }
             Self::TooFullToFill(broker) => {
                 write!(f, "broker {broker} has too little free space to take its share")
             }

@@ -34,7 +34,10 @@ impl PreferredLeaders {
                 continue;
             }
             *lacking += 1;
-            if image.is_active(preferred) && partition.isr.contains(&preferred) && !partition.is_reassigning()
+            if image.is_active(preferred)
+                && partition.isr.contains(&preferred)
+                && !partition.is_reassigning()
+                && partition.leader.is_none_or(|leader| image.keeps_listeners(leader, preferred))
             {
                 ready.insert((topic.id, index));
             }

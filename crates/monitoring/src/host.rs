@@ -51,6 +51,8 @@ pub(crate) fn report(services: &Services, offsets_after_end: Vec<(String, String
     let image = Arc::clone(&services.cluster.view.image());
     answer.tokens.denied_group =
         image.acls().iter().find(|it| it.denies_group()).map(|it| it.principal.to_string());
+    let lacking = image.lacking_listeners(services.cluster.broker_id).into_iter();
+    answer.lacking_listeners = lacking.map(|(name, is_usual)| (name.to_owned(), is_usual)).collect();
     answer.first_user = image.acls().first_user().map(|it| it.name().to_owned());
     answer.storage.progress = crate::progress::report(services);
     answer.storage.offsets_after_end = offsets_after_end;

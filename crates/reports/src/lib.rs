@@ -306,6 +306,8 @@ pub struct HostReport {
     pub connections: u64,
     /// Seconds until the certificate of each encrypted listener expires.
     pub certificate_seconds: BTreeMap<String, i64>,
+    /// The listeners of other brokers that this one lacks, and whether at least half of the brokers have each.
+    pub lacking_listeners: BTreeMap<String, bool>,
     /// By listener: why its renewed certificate is not in use.
     pub refused_certificates: BTreeMap<String, String>,
     /// Whether the port for other nodes lets everyone in, although the cluster is protected.

@@ -296,6 +296,10 @@ fn listeners(id: i32, host: &HostReport, max_connections: Option<u64>, out: &mut
         let fix = "milena.peer.secret=SECRET, the same on every node; restart one after the other";
         out.add(Network, "node-port-open", problem, fix);
     }
+    for listener in host.lacking_listeners.keys() {
+        let fix = "give all brokers the same names in listeners and advertised.listeners";
+        out.add(Network, "lacking-listener", crate::conditions::lacking_listener(id, listener), fix);
+    }
     for (listener, why) in &host.refused_certificates {
         let problem =
             format!("listener {listener} on broker {id} has not taken its renewed certificate: {why}");

@@ -104,6 +104,7 @@ fn each_fault_has_its_finding_and_no_other() {
         ("certificate", |it| host(it).certificate_seconds = [("SSL".to_owned(), -1)].into()),
         ("", |it| host(it).certificate_seconds = [("SSL".to_owned(), 14 * 86_400)].into()),
         ("refused-certificate", |it| host(it).refused_certificates = [Default::default()].into()),
+        ("lacking-listener", |it| host(it).lacking_listeners = [Default::default()].into()),
         ("advertised-address", |it| it.misadvertised = [(1, String::new())].into()),
         ("fenced-broker", |it| it.members.brokers[2].fenced = true),
         ("no-controller", |it| it.quorum.as_mut().unwrap().leader = None),

@@ -104,7 +104,10 @@ impl Planner<'_> {
             |to: &usize| layout.brokers[*to].disk_use(layout.brokers[*to].peak_bytes + partition.bytes());
         (0..layout.brokers.len())
             .filter(|to| {
-                layout.brokers[*to].can_receive() && !partition.replicas.contains(to) && used(to) < limit
+                layout.brokers[*to].can_receive()
+                    && !partition.replicas.contains(to)
+                    && used(to) < limit
+                    && self.keeps_clients(partition, from, *to)
             })
             .filter(|to| {
                 layout.in_same_rack(partition, from, *to) <= layout.in_same_rack(partition, from, from)

@@ -32,7 +32,11 @@ impl Planner<'_> {
         let mut filling = Vec::new();
         for (at, broker) in self.layout.brokers.iter().enumerate() {
             let is_full = broker.disk_use(broker.peak_bytes) > broker.soft_limit;
+            let lacking = self.image.lacking_listeners(broker.now.id);
             match broker.now.state {
+                BrokerState::Filling if let Some((name, _)) = lacking.iter().find(|it| it.1) => {
+                    self.plan.waiting.push(Wait::LacksListener(broker.now.id, (*name).to_owned()));
+                }
                 BrokerState::Filling if is_full => self.plan.waiting.push(Wait::TooFullToFill(broker.now.id)),
                 BrokerState::Filling => filling.push(at),
                 _ => {}
@@ -111,6 +115,7 @@ impl Planner<'_> {
             };
             let evens_out = racks.is_eq() && gain > least_gain && cost < dot(weight, aim);
             let is_of_use = (evens_out || racks.is_lt())
+                && self.keeps_clients(partition, from, to)
                 && !partition.has_arrived(giver.now.id, self.history.fill_began_ms);
             is_of_use.then(|| {
                 let gain = gain

@@ -129,6 +129,7 @@ impl Planner<'_> {
                     let gain = goal.count_weight * by_count + traffic * by_traffic;
                     if gain > best.map_or(0.0, |(_, most)| most)
                         && self.layout.brokers[to].can_receive()
+                        && self.keeps_clients(partition, from, to)
                         && (goal.allows)(from, to, giver.traffic / mean_traffic)
                     {
                         best = Some(((at, from, to), gain));

@@ -95,7 +95,11 @@ impl Planner<'_> {
         let (mut best, mut obstacle) = (None, Obstacle::NoBroker);
         for (to, broker) in layout.brokers.iter().enumerate() {
             let holds_it = partition.replicas.contains(&to) || record.replicas.contains(&broker.now.id);
-            if holds_it || broker.now.state.is_leaving() || self.image.broker(broker.now.id).is_none() {
+            if holds_it
+                || broker.now.state.is_leaving()
+                || self.image.broker(broker.now.id).is_none()
+                || !self.keeps_clients(partition, from, to)
+            {
                 continue;
             }
             let disk_use = broker.disk_use(broker.peak_bytes + partition.bytes());

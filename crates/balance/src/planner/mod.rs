@@ -138,6 +138,15 @@ impl<'a> Planner<'a> {
         self.plan.moves.is_empty() && self.plan.running.is_empty()
     }
 
+    /// Whether the partition's clients could still reach its leader after a move between these brokers.
+    fn keeps_clients(&self, partition: &PlannedPartition<'_>, from: usize, to: usize) -> bool {
+        let id = |at: usize| self.layout.brokers[at].now.id;
+        partition.record.leader.is_none_or(|leader| {
+            let passes_leadership = id(from) == leader || partition.replicas.first() == Some(&from);
+            !passes_leadership || self.image.keeps_listeners(leader, id(to))
+        })
+    }
+
     fn age_ms(&self, since_ms: i64) -> i64 {
         self.history.now_ms - since_ms
     }

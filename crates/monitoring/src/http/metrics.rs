@@ -80,6 +80,12 @@ fn broker(page: &mut Page, services: &Services, image: &Image) {
         page.family("kafka_broker_info", Kind::Gauge, "Always 1; id and address are in the labels.")
             .sample(&[("id", &me.id), ("address", &format_args!("{}:{}", endpoint.host, endpoint.port))], 1);
     }
+    let lacking = image.lacking_listeners(services.cluster.broker_id).iter().filter(|it| it.1).count();
+    page.gauge(
+        "milena_lacking_listeners",
+        "Listeners that this broker lacks and at least half of all have.",
+        lacking,
+    );
 }
 
 /// Incremental fetch sessions (Kafka's FetchSessionCache).
