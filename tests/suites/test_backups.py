@@ -231,7 +231,8 @@ def test_records_that_an_earlier_backup_lacks_are_named_and_not_adopted_unasked(
     with site.broker("old") as old:
         create(old, "t")
         backed_up(old)
-        before = site.verify()["backup_ms"]
+        # It has no records yet.
+        before = site.verify(code=1)["backup_ms"]
         create(old, "later")
         write(old, "later", "a")
     with site.broker("new") as new:

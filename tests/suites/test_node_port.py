@@ -12,7 +12,7 @@ from harness.cluster import Cluster
 from harness.commands import run
 from harness.drivers import await_line
 from harness.waiting import until
-from test_peer_security import SECRET, answer, is_closed_to_strangers
+from test_peer_security import answer, is_closed_to_strangers
 
 pytestmark = pytest.mark.skipif(KIND == "apache", reason="the port is Milena's")
 

@@ -1,0 +1,378 @@
+# suite: closed, part security, beside others, covers listeners security tls
+"""A protected cluster is closed, and a routine step that breaks it turns a check red."""
+
+import concurrent.futures
+import json
+import socket
+import ssl
+import threading
+import urllib.error
+import urllib.request
+from pathlib import Path
+
+import confluent_kafka
+import pytest
+from harness import monitoring, tiers
+from harness.broker import KIND, MILENA, PEER_SECRET, Broker, free_port
+from harness.certificates import Authority
+from harness.cluster import Cluster, Load, judged
+from harness.commands import run
+from harness.drivers import BY_NAME, await_line
+from harness.mirrors import create, write
+from harness.monitoring import PATIENT, findings, milena, milena_json, problems, tool
+from harness.waiting import until
+from test_balance import QUICK
+from test_peer_security import is_closed_to_strangers
+
+pytestmark = pytest.mark.skipif(KIND == "apache", reason="the settings and commands are Milena's")
+
+AUTHORIZER = {"authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer"}
+TRUSTING = AUTHORIZER | {"super.users": "User:ANONYMOUS"}
+MECHANISMS = ("SCRAM-SHA-256", "SCRAM-SHA-512")
+LINE_TO_ADD = "milena.peer.secret=SECRET"
+
+
+def add_listener(broker: Broker, name: str) -> str:
+    """Returns its address."""
+    address = f"127.0.0.1:{free_port(1)}"
+    for key in ("listeners", "advertised.listeners"):
+        broker.settings[key] = f"{broker.settings.get(key, f'PLAINTEXT://{broker.address}')},{name}://{address}"
+    return address
+
+
+def joining(cluster: Cluster, node: int, settings: dict[str, str] | None = None) -> Broker:
+    """A broker without a vote, not started."""
+    broker = Broker(cluster.directory / f"broker-{node}", settings)
+    broker.settings |= {
+        "node.id": str(node),
+        "controller.quorum.bootstrap.servers": f"127.0.0.1:{cluster.brokers[1].port + 1}",
+        "milena.peer.listener": f"127.0.0.1:{broker.port + 1}",
+    }
+    return broker
+
+
+def roll(cluster: Cluster, broker: Broker, topic: str) -> None:
+    broker.stop()
+    broker.start()
+    cluster.wait_whole(topic)
+
+
+@pytest.mark.parametrize("count", [1, 2])
+def test_node_without_a_credential_is_not_admitted(tmp_path: Path, count: int) -> None:
+    cluster = Cluster(tmp_path, TRUSTING | PATIENT, count=count)
+    first = cluster.brokers[1]
+    first.gets_secret = False
+    if count > 1:
+        with pytest.raises(RuntimeError, match=LINE_TO_ADD):
+            first.start()
+        first.gets_secret = True
+    stranger = joining(cluster, 4)
+    with cluster:
+        stranger.launch()
+        try:
+            await_line(first, "connection to the port for other nodes refused")
+            assert len(cluster.metadata([])["brokers"]) == count
+        finally:
+            stranger.kill()
+
+
+def test_node_that_others_have_joined_does_not_shut_them_out(tmp_path: Path) -> None:
+    with Cluster(tmp_path, PATIENT, count=1) as cluster, joining(cluster, 2, PATIENT):
+        first = cluster.brokers[1]
+        first.stop()
+        first.settings |= TRUSTING
+        first.gets_secret = False
+        with pytest.raises(RuntimeError, match=LINE_TO_ADD):
+            first.start()
+        first.gets_secret = True
+        first.start()
+        cluster.create("orders", 1, replication=2)
+
+
+def test_certificate_of_a_client_proves_no_node(tmp_path: Path) -> None:
+    authority = Authority(tmp_path / "tls")
+    settings = PATIENT | {
+        "listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,SSL:SSL,CONTROLLER:SSL",
+        "ssl.keystore.location": str(authority.issue("node")),
+        "ssl.truststore.location": str(authority.pem),
+        "ssl.client.auth": "required",
+    }
+    cluster = Cluster(tmp_path, settings, count=1)
+    add_listener(cluster.brokers[1], "SSL")
+    other = joining(cluster, 2, settings | {"controller.listener.names": "CONTROLLER"})
+    other.settings["ssl.keystore.location"] = str(authority.issue("shop"))
+    with cluster:
+        other.launch()
+        try:
+            await_line(cluster.brokers[1], "its certificate is not that of node 2")
+            assert len(cluster.metadata([])["brokers"]) == 1
+        finally:
+            other.kill()
+        other.settings |= settings
+        with other:
+            until(lambda: len(cluster.metadata([])["brokers"]) == 2)
+
+
+@pytest.mark.parametrize(("auth", "want"), [({}, 403), ({"milena.http.auth": "none"}, 200)])
+def test_metrics_name_no_topics_to_those_whom_the_listeners_refuse(
+    tmp_path: Path, auth: dict[str, str], want: int
+) -> None:
+    broker = monitoring.with_http(Broker(tmp_path, auth | {"sasl.enabled.mechanisms": "SCRAM-SHA-512"}))
+    add_listener(broker, "SASL_PLAINTEXT")
+
+    def remote(path: str) -> int:
+        url = f"http://{broker.settings['milena.http.listener']}{path}"
+        try:
+            with urllib.request.urlopen(urllib.request.Request(url, headers={"X-Forwarded-For": "192.0.2.1"})) as page:
+                return int(page.status)
+        except urllib.error.HTTPError as refused:
+            return refused.code
+
+    with broker:
+        until(lambda: remote("/readyz") == 200)
+        assert remote("/metrics") == want and monitoring.answers(broker, "/metrics")
+
+
+@pytest.mark.full
+def test_cluster_with_an_open_port_is_closed_node_by_node_under_load(tmp_path: Path) -> None:
+    with Cluster(tmp_path, TRUSTING | PATIENT | {"milena.peer.security": "off"}) as cluster:
+        cluster.create("orders")
+        load = Load(BY_NAME["confluent-kafka"], cluster, "orders", 3)
+        try:
+            for node, broker in cluster.brokers.items():
+                del broker.settings["milena.peer.security"]
+                broker.settings["milena.peer.secret"] = PEER_SECRET
+                roll(cluster, broker, "orders")
+                load.wait_acked(20)
+                assert node == 3 or "node-port-open" in problems(broker)
+            until(lambda: is_closed_to_strangers(cluster) and "node-port-open" not in problems(cluster.brokers[1]))
+            assert judged(cluster, load) == []
+        finally:
+            load.kill()
+
+
+def login(address: str, user: str, password: str, mechanism: str = "SCRAM-SHA-512") -> dict[str, object]:
+    return {
+        "bootstrap.servers": address,
+        "security.protocol": "SASL_PLAINTEXT",
+        "sasl.mechanism": mechanism,
+        "sasl.username": user,
+        "sasl.password": password,
+    }
+
+
+def logs_in(settings: dict[str, object]) -> bool:
+    outcomes: list[bool] = []
+    refused = confluent_kafka.KafkaError._AUTHENTICATION
+    client = confluent_kafka.Producer(
+        settings | {"log_level": 0, "error_cb": lambda it: it.code() == refused and outcomes.append(False)}
+    )
+    client.produce("logins", b"", on_delivery=lambda error, _: outcomes.append(error is None))
+    until(lambda: client.poll(0.1) >= 0 and outcomes)
+    outcome = outcomes[0]
+    client.purge()
+    return outcome
+
+
+def test_changed_password_ends_the_old_one_unless_they_were_set_singly(tmp_path: Path) -> None:
+    settings = {"sasl.enabled.mechanisms": ",".join(MECHANISMS), "milena.bootstrap.user": "first:old-password"}
+    broker = Broker(tmp_path, settings)
+    address = add_listener(broker, "SASL_PLAINTEXT")
+    alter = "kafka-configs --alter --entity-type users --entity-name"
+    with broker:
+        tool(broker, "security user add pair", stdin="old-password\n")
+        for mechanism in MECHANISMS:
+            tool(broker, f"{alter} single --add-config {mechanism}=[password=old-password]")
+        for user, stays in (("first", False), ("pair", False), ("single", True)):
+            assert logs_in(login(address, user, "old-password", "SCRAM-SHA-256"))
+            tool(broker, f"{alter} {user} --add-config SCRAM-SHA-512=[password=new-password]")
+            assert logs_in(login(address, user, "new-password"))
+            assert logs_in(login(address, user, "old-password", "SCRAM-SHA-256")) == stays, user
+
+
+def test_reader_of_a_name_restores_no_earlier_topic(tmp_path: Path) -> None:
+    broker = Broker(tmp_path, TRUSTING | {"sasl.enabled.mechanisms": "SCRAM-SHA-512"})
+    address = add_listener(broker, "SASL_PLAINTEXT")
+    (tmp_path / "shop").write_text("".join(f"{k}={v}\n" for k, v in login(address, "shop", "a-password").items()))
+    restore = ("topic", "restore", "exports", "--as", "copy", "-b", address, "--command-config", tmp_path / "shop")
+    allow = "kafka-acls --add --allow-principal User:shop"
+    with broker:
+        create(broker, "exports")
+        write(broker, "exports", "of another team")
+        tool(broker, "topic delete exports")
+        tool(broker, "security user add shop", stdin="a-password\n")
+        tool(broker, f"{allow} --operation Read --topic exports")
+        tool(broker, f"{allow} --operation All --topic copy")
+        assert "needs the operation DELETE on the topic exports" in run(MILENA, *restore, code=1).stderr
+        tool(broker, f"{allow} --operation Delete --topic exports")
+        run(MILENA, *restore)
+
+
+def test_first_user_closes_nothing_that_is_open_to_everyone(tmp_path: Path) -> None:
+    settings = AUTHORIZER | {"milena.bootstrap.user": "admin:a-password", "allow.everyone.if.no.acl.found": "true"}
+
+    def may_read(user: str) -> bool:
+        return bool(milena_json(broker, "security", "explain", user, "read", "topic:orders")["allowed"])
+
+    with Broker(tmp_path, settings) as broker:
+        for _ in ("new", "restarted"):
+            tool(broker, "produce orders", stdin="a\n")
+            assert may_read("shop")
+            broker.stop()
+            broker.start()
+        tool(broker, "kafka-acls --add --allow-principal User:billing --operation Read --topic orders")
+        assert [may_read(it) for it in ("shop", "billing", "admin")] == [False, True, True]
+        assert "AUTHORIZATION" in milena(broker, "produce", "orders", stdin="a\n", code=1).stderr
+
+
+def transact(settings: dict[str, object], ends: threading.Event) -> int:
+    """Commits one record after the other. Any error is raised."""
+    producer = confluent_kafka.Producer(settings | {"transactional.id": "shop", "log_level": 0})
+    producer.init_transactions()
+    count = 0
+    while count == 0 or not ends.wait(0.05):
+        producer.begin_transaction()
+        producer.produce("orders", b"%d" % count)
+        producer.commit_transaction()
+        count += 1
+    return count
+
+
+@pytest.mark.full
+def test_running_cluster_is_protected_by_the_steps_of_the_manual(tmp_path: Path) -> None:
+    tls, ends = tmp_path / "tls", [threading.Event(), threading.Event()]
+    run(MILENA, "security", "init", "--dir", tls, "--host", "127.0.0.1", "--user", "admin")
+    lines = (tls / "server.properties").read_text().splitlines()
+    made = dict(it.split("=", 1) for it in lines if "=" in it and not it.startswith("#") and "listeners=" not in it)
+    with Cluster(tmp_path, PATIENT) as cluster, concurrent.futures.ThreadPoolExecutor(1) as pool:
+        try:
+            cluster.create("orders")
+            before = pool.submit(transact, {"bootstrap.servers": cluster.bootstrap}, ends[0])
+            addresses = []
+            for broker in cluster.brokers.values():
+                addresses.append(add_listener(broker, "SASL_SSL"))
+                broker.settings |= made | {"allow.everyone.if.no.acl.found": "true"}
+                roll(cluster, broker, "orders")
+                fixes = [it["fix"] for it in findings(broker, "different-settings")]
+                assert fixes in ([], [f"authorizer.class.name={made['authorizer.class.name']} on every broker"])
+            at = ("--bootstrap-server", ",".join(addresses), "--command-config", tls / "client.properties")
+            run(MILENA, "security", "user", "add", "shop", *at, stdin="a-password\n")
+            ends[0].set()
+            count = before.result()
+            shop = login(at[1], "shop", "a-password") | {"security.protocol": "SASL_SSL"}
+            after = pool.submit(transact, shop | {"ssl.ca.location": str(tls / "ca.pem")}, ends[1])
+            rights = ("--allow-principal", "User:shop", "--producer", "--topic", "orders", "--transactional-id", "shop")
+            run(MILENA, "kafka-acls", "--add", *rights, *at)
+            for broker, address in zip(cluster.brokers.values(), addresses, strict=True):
+                del broker.settings["allow.everyone.if.no.acl.found"]
+                broker.settings["advertised.listeners"] = f"SASL_SSL://{address}"
+                broker.settings["listeners"] = f"SASL_SSL://{address},CONTROLLER://127.0.0.1:{broker.port + 1}"
+                broker.stop()
+                broker.start()
+                until(
+                    lambda: json.loads(run(MILENA, "cluster", "health", "--format", "json", *at, code=None).stdout),
+                    meets=lambda it: it["brokers"] == 3 and not it["under_replicated"],
+                    ignoring=json.JSONDecodeError,
+                )
+            ends[1].set()
+            count += after.result()
+        finally:
+            for it in ends:
+                it.set()
+        read = run(MILENA, "consume", "orders", "--from-beginning", "--exit-at-end", *at).stdout
+        assert len(read.split()) == count > 10
+
+
+def test_brokers_that_expect_zookeeper_give_one_cluster_or_say_why_not(tmp_path: Path) -> None:
+    one, two = (Broker(tmp_path / it, {"broker.id": it, "zookeeper.connect": "zookeeper:2181"}) for it in "12")
+    with pytest.raises(RuntimeError, match="KAFKA_CONTROLLER_QUORUM_VOTERS=1@"):
+        two.start()
+    del two.settings["zookeeper.connect"]
+    with one, two:
+        for words in (["cluster", "health"], ["health"], ["topic", "list"], ["kafka-topics", "--list"]):
+            done = run(MILENA, *words, "--bootstrap-server", f"{one.address},{two.address}", code=1)
+            assert "the addresses belong to different clusters" in done.stdout + done.stderr
+        run(MILENA, "health", "-b", f"{one.address},localhost:{one.port},127.0.0.1:{free_port(1)}")
+
+
+def intermediate(root: Authority, days: int, of: Authority | None = None) -> Authority:
+    """An authority that `root` has signed, with the key of `of` or a new one."""
+    signed = of or Authority(root.directory, "intermediate")
+    run("openssl", "x509", "-in", signed.pem, "-CA", root.pem, "-CAkey", root.key, "-days", days, "-out", signed.pem)
+    return signed
+
+
+@pytest.mark.full
+def test_certificate_is_judged_by_its_chain(tmp_path: Path) -> None:
+    root, file = Authority(tmp_path / "tls"), tmp_path / "broker.pem"
+    signer = intermediate(root, 20)
+    file.write_text(signer.issue("broker").read_text() + signer.pem.read_text())
+    broker = monitoring.with_http(Broker(tmp_path, {"ssl.keystore.location": str(file)}))
+    port = int(add_listener(broker, "SSL").split(":")[1])
+
+    def connects(authority: Authority) -> bool:
+        context = ssl.create_default_context(cafile=authority.pem)
+        with socket.create_connection(("127.0.0.1", port)) as it, context.wrap_socket(it, server_hostname="localhost"):
+            return True
+
+    with broker:
+        days = monitoring.metric(broker, 'milena_tls_certificate_expiry_seconds{listener="SSL"}') / 86_400
+        assert 19 < days <= 20
+        leaf = signer.issue("broker").read_text()
+        expired = leaf + intermediate(root, -1, signer).pem.read_text()
+        for text, why in ((leaf, "lacks that of its intermediate"), (expired, "has expired")):
+            file.write_text(text)
+            until(lambda: problems(broker), meets=lambda it, why=why: why in it.get("refused-certificate", ""))
+            assert connects(root) and monitoring.metric(broker, 'milena_tls_renewal_refused{listener="SSL"}') == 1
+        other = Authority(tmp_path / "other", "other")
+        other.issue("broker", file)
+        until(lambda: "refused-certificate" not in problems(broker))
+        assert connects(other) and monitoring.answers(broker, "/readyz")
+    file.write_text(expired)
+    with broker:
+        assert (
+            "certificate of listener SSL on broker 1 has expired" in milena(broker, "cluster", "health", code=1).stdout
+        )
+        assert not monitoring.answers(broker, "/readyz")
+
+
+def test_first_upload_is_as_old_as_the_oldest_record_and_an_empty_backup_is_not_verified(tmp_path: Path) -> None:
+    settings = tiers.in_folder(tmp_path / "store") | tiers.BACKUP | {"milena.tier.max.delay.ms": "3600000"}
+    verify = (MILENA, "backup", "verify", "--from", settings["milena.tier.store"])
+    with monitoring.with_http(Broker(tmp_path, settings)) as broker:
+        create(broker, "orders")
+        tiers.backed_up(broker)
+        done = run(*verify, code=1)
+        assert "the backup has no records" in done.stdout + done.stderr
+        write(broker, "orders", "a")
+
+        def waited() -> float:
+            return max(monitoring.values(monitoring.scrape([broker]), "milena_tier_oldest_pending_seconds"), default=0)
+
+        until(lambda: waited() >= 3)
+        broker.kill()
+        broker.start()
+        assert until(waited) >= 3
+    run(*verify)
+
+
+def test_broker_that_lacks_a_listener_gets_its_share_only_when_it_has_it(tmp_path: Path) -> None:
+    settings = QUICK | {"listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,OUTSIDE:PLAINTEXT,CONTROLLER:PLAINTEXT"}
+    cluster = Cluster(tmp_path, settings, count=1)
+    first = cluster.brokers[1]
+    add_listener(first, "OUTSIDE")
+
+    def leaders() -> set[int]:
+        return {it["leader_id"] for it in cluster.partitions("orders").values()}
+
+    with cluster:
+        cluster.create("orders", 8, replication=1)
+        with monitoring.with_http(joining(cluster, 2, settings)) as new:
+            until(lambda: "broker 2 lacks the listener OUTSIDE" in tool(first, "cluster balance"))
+            assert leaders() == {1} and monitoring.metric(new, "milena_lacking_listeners") == 1
+            assert "broker 2 lacks the listener OUTSIDE" in problems(first)["lacking-listener"]
+            assert "broker 2 lacks the listener OUTSIDE" in milena(first, "cluster", "health", code=1).stdout
+        add_listener(new, "OUTSIDE")
+        with new:
+            until(lambda: leaders() == {1, 2})
+            assert "lacking-listener" not in problems(first)
