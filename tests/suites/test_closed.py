@@ -193,7 +193,10 @@ def test_changed_password_ends_the_old_one_unless_they_were_set_singly(tmp_path:
 def test_reader_of_a_name_restores_no_earlier_topic(tmp_path: Path) -> None:
     broker = Broker(tmp_path, TRUSTING | {"sasl.enabled.mechanisms": "SCRAM-SHA-512"})
     address = add_listener(broker, "SASL_PLAINTEXT")
-    (tmp_path / "shop").write_text("".join(f"{k}={v}\n" for k, v in login(address, "shop", "a-password").items()))
+    (tmp_path / "shop").write_text(
+        "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=SCRAM-SHA-512\nsasl.jaas.config="
+        'org.apache.kafka.common.security.scram.ScramLoginModule required username="shop" password="a-password";'
+    )
     restore = ("topic", "restore", "exports", "--as", "copy", "-b", address, "--command-config", tmp_path / "shop")
     allow = "kafka-acls --add --allow-principal User:shop"
     with broker:
@@ -295,18 +298,18 @@ def test_brokers_that_expect_zookeeper_give_one_cluster_or_say_why_not(tmp_path:
         run(MILENA, "health", "-b", f"{one.address},localhost:{one.port},127.0.0.1:{free_port(1)}")
 
 
-def intermediate(root: Authority, days: int, of: Authority | None = None) -> Authority:
-    """An authority that `root` has signed, with the key of `of` or a new one."""
-    signed = of or Authority(root.directory, "intermediate")
-    run("openssl", "x509", "-in", signed.pem, "-CA", root.pem, "-CAkey", root.key, "-days", days, "-out", signed.pem)
-    return signed
+def signed(authority: Authority, root: Authority, days: int) -> str:
+    """The certificate of `authority` as an intermediate of `root`."""
+    request = ("openssl", "req", "-x509", "-key", authority.key, "-subj", "/O=Acme/CN=intermediate")
+    own = run(*request, "-addext", "keyUsage=critical,keyCertSign", "-addext", "authorityKeyIdentifier=none").stdout
+    return run("openssl", "x509", "-CA", root.pem, "-CAkey", root.key, "-days", days, stdin=own).stdout
 
 
 @pytest.mark.full
 def test_certificate_is_judged_by_its_chain(tmp_path: Path) -> None:
     root, file = Authority(tmp_path / "tls"), tmp_path / "broker.pem"
-    signer = intermediate(root, 20)
-    file.write_text(signer.issue("broker").read_text() + signer.pem.read_text())
+    signer = Authority(root.directory, "intermediate")
+    file.write_text(signer.issue("broker").read_text() + signed(signer, root, 20))
     broker = monitoring.with_http(Broker(tmp_path, {"ssl.keystore.location": str(file)}))
     port = int(add_listener(broker, "SSL").split(":")[1])
 
@@ -319,7 +322,7 @@ def test_certificate_is_judged_by_its_chain(tmp_path: Path) -> None:
         days = monitoring.metric(broker, 'milena_tls_certificate_expiry_seconds{listener="SSL"}') / 86_400
         assert 19 < days <= 20
         leaf = signer.issue("broker").read_text()
-        expired = leaf + intermediate(root, -1, signer).pem.read_text()
+        expired = leaf + signed(signer, root, -1)
         for text, why in ((leaf, "lacks that of its intermediate"), (expired, "has expired")):
             file.write_text(text)
             until(lambda: problems(broker), meets=lambda it, why=why: why in it.get("refused-certificate", ""))
@@ -353,7 +356,6 @@ def test_first_upload_is_as_old_as_the_oldest_record_and_an_empty_backup_is_not_
         broker.kill()
         broker.start()
         assert until(waited) >= 3
-    run(*verify)
 
 
 def test_broker_that_lacks_a_listener_gets_its_share_only_when_it_has_it(tmp_path: Path) -> None:

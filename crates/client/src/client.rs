@@ -114,8 +114,8 @@ impl Client {
             metadata.brokers.values().any(|it| it.host == address.host && it.port == address.port)
         };
         let mut asked = JoinSet::new();
-        for address in bootstrap.iter().filter(|it| !is_advertised(it)).cloned() {
-            let client = self.clone();
+        for address in bootstrap.iter().filter(|it| !is_advertised(it)) {
+            let (client, address) = (self.clone(), address.clone());
             // The connection is not kept: later requests could take it.
             asked.spawn(tokio::time::timeout(OTHER_CLUSTER_TIMEOUT, async move {
                 let request = MetadataRequest { topics: Some(Vec::new()), ..Default::default() };

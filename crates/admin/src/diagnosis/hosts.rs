@@ -298,7 +298,7 @@ fn listeners(id: i32, host: &HostReport, max_connections: Option<u64>, out: &mut
     }
     for listener in host.lacking_listeners.keys() {
         let fix = "give all brokers the same names in listeners and advertised.listeners";
-        out.add(Network, "lacking-listener", crate::conditions::lacking_listener(id, listener), fix);
+        out.add(Network, "lacking-listener", conditions::lacking_listener(id, listener), fix);
     }
     for (listener, why) in &host.refused_certificates {
         let problem =

@@ -154,12 +154,16 @@ impl ScramCredential {
             ScramHash::Sha512.hmac(secret.expose(), text.as_bytes())
         };
         let key_length = hash.algorithms().0.output_len();
-        let random = tag("salt").as_ref()[..RANDOM_BYTES].try_into().expect("the tag is longer");
+        // A user has one salt for both mechanisms or two, so an unknown one has either, too.
+        let shared = ScramHash::Sha512.hmac(secret.expose(), format!("one salt {user}").as_bytes());
+        let salt = if shared.as_ref()[RANDOM_BYTES].is_multiple_of(2) { shared } else { tag("salt") };
+        let random = salt.as_ref()[..RANDOM_BYTES].try_into().expect("the tag is longer");
         Self {
             salt: random_text(random).into_bytes(),
             stored_key: tag("stored key").as_ref()[..key_length].to_vec().into(),
             server_key: tag("server key").as_ref()[..key_length].to_vec().into(),
             iterations,
+            pairs_by_salt: false,
         }
     }
 }

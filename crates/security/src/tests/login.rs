@@ -168,6 +168,16 @@ fn an_unknown_user_always_has_the_same_salt() {
 }
 
 #[test]
+fn salts_do_not_show_whether_a_user_exists() {
+    let has_one_salt = |user: u8| {
+        let [one, other] = ScramHash::ALL
+            .map(|hash| ScramCredential::decoy(hash, &"secret".into(), &user.to_string(), 4096).salt);
+        one == other
+    };
+    assert!((0..20).any(has_one_salt) && !(0..20).all(has_one_salt));
+}
+
+#[test]
 fn a_client_cannot_act_as_another_user() {
     const OTHER: &str =
         "Authentication failed: Client requested an authorization id that is different from username";
