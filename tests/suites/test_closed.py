@@ -331,6 +331,11 @@ def test_certificate_is_judged_by_its_chain(tmp_path: Path) -> None:
         other.issue("broker", file)
         until(lambda: "refused-certificate" not in problems(broker))
         assert connects(other) and monitoring.answers(broker, "/readyz")
+    old_root = run("openssl", "x509", "-in", root.pem, "-key", root.key, "-days", -1).stdout
+    file.write_text(root.issue("broker").read_text() + old_root)
+    with broker:
+        until(lambda: monitoring.answers(broker, "/readyz"))
+        assert connects(root) and "has expired" in problems(broker)["certificate"]
     file.write_text(expired)
     with broker:
         assert (
@@ -378,3 +383,15 @@ def test_broker_that_lacks_a_listener_gets_its_share_only_when_it_has_it(tmp_pat
         with new:
             until(lambda: leaders() == {1, 2})
             assert "lacking-listener" not in problems(first)
+
+
+@pytest.mark.full
+def test_broker_with_a_listener_of_its_own_is_healthy_and_can_be_drained(tmp_path: Path) -> None:
+    settings = QUICK | {"listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,TOOLS:PLAINTEXT,CONTROLLER:PLAINTEXT"}
+    cluster = Cluster(tmp_path, settings)
+    add_listener(cluster.brokers[3], "TOOLS")
+    with cluster:
+        cluster.create("orders", assignment=[[3, 1]])
+        until(lambda: milena(cluster.brokers[1], "cluster", "health", code=None).returncode == 0)
+        tool(cluster.brokers[1], "cluster drain 3")
+        until(lambda: sorted(cluster.partitions("orders")[0]["replica_nodes"]) == [1, 2])

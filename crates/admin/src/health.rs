@@ -198,7 +198,7 @@ impl Health {
             self.healthy = false;
             let brokers = counted(open, "broker");
             self.reasons.push(format!(
-                "the port for other nodes is open to everyone on {brokers}: set milena.peer.secret"
+                "the port for other nodes is open to everyone on {brokers}, until every node has milena.peer.secret"
             ));
         }
         self

@@ -77,6 +77,7 @@ pub enum Wait {
 pub enum Obstacle {
     NoLeader,
     NoBroker,
+    Listener,
     NoSpace,
     Reassignment,
     MinimumAboveReplicas,
@@ -176,6 +177,9 @@ impl fmt::Display for Obstacle {
             Self::NoBroker => "no other broker can take a replica; add a broker",
             Self::NoSpace => "no other broker has enough free space",
             Self::Reassignment => "a client's reassignment is under way",
+            Self::Listener => {
+                "the brokers that could take a replica lack a listener of its leader; add it to them"
+            }
             Self::MinimumAboveReplicas => "min.insync.replicas is above the number of replicas; lower it",
         })
     }

@@ -91,9 +91,15 @@ impl ListenerTls {
         self.current.load().server.certificate.subject.clone()
     }
 
-    /// Seconds until the certificate expires; negative if it has.
+    /// Seconds until the first certificate of the chain expires; negative if one has.
     pub fn seconds_left(&self) -> i64 {
-        seconds_until(self.current.load().server.certificate.expires)
+        let certificate = &self.current.load().server.certificate;
+        seconds_until(certificate.root_expires.into_iter().fold(certificate.expires, SystemTime::min))
+    }
+
+    /// Whether every client that checks the certificate refuses it for its age.
+    pub fn has_expired(&self) -> bool {
+        self.current.load().server.certificate.expires < SystemTime::now()
     }
 
     /// Why the files are not in use. The next start would serve them as they are.
@@ -245,7 +251,13 @@ impl ListenerTls {
         let (listener, certificate) = (&self.listener, &self.current.load().server.certificate);
         let subject = &certificate.subject;
         match days {
-            Some(0) => error!(listener, subject, "the certificate has expired: clients refuse to connect"),
+            Some(0) if !self.has_expired() => {
+                warn!(listener, subject, "the root in the certificate's file has expired")
+            }
+            Some(0) => error!(
+                listener,
+                subject, "the certificate or an intermediate has expired: clients refuse to connect"
+            ),
             Some(days) => warn!(listener, subject, "the certificate expires in less than {days} days"),
             None => {}
         }

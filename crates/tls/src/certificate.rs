@@ -29,6 +29,8 @@ pub struct Certificate {
     pub issuer: String,
     /// The subjects of the intermediate authorities that are served with it.
     pub intermediates: BTreeSet<String>,
+    /// The end of a root that is served with it. Clients use their own copy, which may be a renewed one.
+    pub root_expires: Option<SystemTime>,
 }
 
 impl Certificate {
@@ -40,6 +42,7 @@ impl Certificate {
             subject: to_rfc2253(certificate.subject()),
             issuer: to_rfc2253(certificate.issuer()),
             intermediates: BTreeSet::new(),
+            root_expires: None,
             begins: time(certificate.validity().not_before.timestamp()),
             expires: time(certificate.validity().not_after.timestamp()),
             names: names
@@ -50,12 +53,13 @@ impl Certificate {
         })
     }
 
-    /// This certificate as it is served with the next one of its chain. It is valid only while both are, and its issuer is
-    /// the one that clients must know.
+    /// This certificate as it is served with the next one of its chain. It is valid only while its intermediates are, and
+    /// its issuer is the one that clients must know.
     pub(crate) fn followed_by(mut self, next: Self) -> Self {
-        if next.subject != next.issuer {
-            self.intermediates.insert(next.subject);
+        if next.subject == next.issuer {
+            return Self { root_expires: Some(next.expires), ..self };
         }
+        self.intermediates.insert(next.subject);
         Self {
             begins: self.begins.max(next.begins),
             expires: self.expires.min(next.expires),

@@ -297,7 +297,8 @@ fn listeners(id: i32, host: &HostReport, max_connections: Option<u64>, out: &mut
         out.add(Network, "node-port-open", problem, fix);
     }
     for listener in host.lacking_listeners.keys() {
-        let fix = "give all brokers the same names in listeners and advertised.listeners";
+        let fix =
+            "finish its removal from the other brokers, if that has begun; otherwise add it to this one";
         out.add(Network, "lacking-listener", conditions::lacking_listener(id, listener), fix);
     }
     for (listener, why) in &host.refused_certificates {

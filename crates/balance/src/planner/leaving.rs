@@ -95,11 +95,15 @@ impl Planner<'_> {
         let (mut best, mut obstacle) = (None, Obstacle::NoBroker);
         for (to, broker) in layout.brokers.iter().enumerate() {
             let holds_it = partition.replicas.contains(&to) || record.replicas.contains(&broker.now.id);
-            if holds_it
-                || broker.now.state.is_leaving()
-                || self.image.broker(broker.now.id).is_none()
-                || !self.keeps_clients(partition, from, to)
+            if holds_it || broker.now.state.is_leaving() || self.image.broker(broker.now.id).is_none() {
+                continue;
+            }
+            // A listener that only few brokers have may be for their tools, and ends with a broker that leaves.
+            let is_unusual = || self.image.lacking_listeners(broker.now.id).iter().all(|it| !it.1);
+            if !(self.keeps_clients(partition, from, to)
+                || layout.brokers[from].now.state.is_leaving() && is_unusual())
             {
+                obstacle = obstacle.max(Obstacle::Listener);
                 continue;
             }
             let disk_use = broker.disk_use(broker.peak_bytes + partition.bytes());

@@ -149,10 +149,11 @@ pub enum StartError {
     FirstUserCloses,
     #[error(
         "zookeeper.connect and {sign} say that there are several brokers, but there is no ZooKeeper, and each would found a \
-         cluster of its own. For one cluster, give every broker these variables, with the ids and hosts of all:\n  \
+         cluster of its own. For one cluster, give every broker its own KAFKA_BROKER_ID and these variables, with \
+         the ids and hosts of all. Brokers on one host need a port each:\n  \
          KAFKA_CONTROLLER_QUORUM_VOTERS=1@HOST1:9099,2@HOST2:9099,3@HOST3:9099\n  \
          KAFKA_MILENA_PEER_LISTENER=0.0.0.0:9099\n\
-         For a broker that stays alone, remove this one:\n  KAFKA_ZOOKEEPER_CONNECT"
+         For a broker that stays alone, remove this one, or bitnami's KAFKA_CFG_ZOOKEEPER_CONNECT:\n  KAFKA_ZOOKEEPER_CONNECT"
     )]
     NoVoters { sign: String },
     #[error("metadata quorum: {0}")]

@@ -266,7 +266,15 @@ fn certificates_are_valid_for_a_month_and_for_what_is_advertised() {
     let certificate = |begins: i32, ends: i32, missing_hosts: &[&str]| {
         let day = |day: i32| SystemTime::UNIX_EPOCH + DAY * (20_000 + day) as u32;
         let (begins, expires) = (day(begins), day(ends));
-        let certificate = Certificate { subject: "CN=a".to_owned(), begins, expires, names: BTreeSet::new() };
+        let certificate = Certificate {
+            subject: "CN=a".to_owned(),
+            begins,
+            expires,
+            names: BTreeSet::new(),
+            issuer: String::new(),
+            intermediates: BTreeSet::new(),
+            root_expires: None,
+        };
         let missing_hosts = missing_hosts.iter().map(|host| (*host).to_owned()).collect();
         ListenerCertificate { listener: "SASL_SSL".to_owned(), certificate, missing_hosts }
     };
@@ -297,6 +305,7 @@ fn gravest_findings_come_first() {
         "listener.security.protocol.map=A:SASL_PLAINTEXT,B:PLAINTEXT",
         "milena.http.listener=:9644",
         "controller.quorum.voters=1@a:9093,2@b:9093",
+        "milena.peer.security=off",
         "milena.bootstrap.user=admin:admin",
         LOGINS,
     ]);

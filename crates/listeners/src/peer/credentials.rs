@@ -157,11 +157,13 @@ fn login(config: &BrokerConfig, listener: &str) -> Option<NodeSecrets> {
     })?;
     // The authorizer reports what is wrong with them.
     let super_users = super_users(config.super_users()).map(|(users, _)| users).unwrap_or_default();
+    // A dedicated controller does not know the listeners of the brokers, and often shares their JAAS file.
+    let has_clients_passwords = config.checks_clients() || !config.roles().broker;
     // An empty password lets no client in.
     let nodes = users
         .into_iter()
         .filter(|(_, password)| !password.expose().is_empty())
-        .filter(|(name, _)| !config.checks_clients() || super_users.contains(&Principal::user(name)));
+        .filter(|(name, _)| !has_clients_passwords || super_users.contains(&Principal::user(name)));
     Some(NodeSecrets::new([own], nodes))
 }
 

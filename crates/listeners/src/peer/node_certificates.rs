@@ -67,6 +67,9 @@ impl Certificates {
         let (access, committed) =
             (Access::new(config, Arc::new(View::new(Arc::default())))?, OnceLock::new());
         let replaces_login = replaces_login(config, listener);
+        // A dedicated controller does not know the listeners of the brokers.
+        let clients_have_certificates =
+            config.asks_for_certificates() || (!config.roles().broker && settings.requires_certificates());
         Ok(Arc::new(Self {
             node,
             tls,
@@ -77,7 +80,7 @@ impl Certificates {
             names,
             access,
             replaces_login,
-            clients_have_certificates: config.asks_for_certificates(),
+            clients_have_certificates,
             committed,
         }))
     }

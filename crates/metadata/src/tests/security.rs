@@ -14,6 +14,15 @@ fn credential(user: &str, password: Option<&str>) -> ScramCredentialSet {
     ScramCredentialSet { user: user.into(), hash, credential }
 }
 
+fn newest() -> Lab {
+    let mut lab = Lab::of(1);
+    lab.commit(Decision {
+        records: vec![crate::decide::upgrade::finalized(milena_levels::Level::NEWEST)],
+        answer: (),
+    });
+    lab
+}
+
 #[test]
 fn users_are_set_and_removed_and_the_cluster_gets_one_secret() {
     let mut lab = Lab::of(1);
@@ -59,7 +68,7 @@ fn change_of_one_credential_ends_the_other_only_in_a_pair() {
             (removal.clone(), is_pair),
             (set(Sha512, "old", salts[1]), false),
         ] {
-            let mut lab = Lab::of(1);
+            let mut lab = newest();
             let import = is_imported.then(|| crate::records::NoteSet::ImportedCoordinatorEpoch(0).into());
             lab.commit(Decision { records: Vec::from_iter(import), answer: () });
             for first in [set(Sha256, "old", salts[0]), set(Sha512, "old", salts[1])] {
@@ -121,7 +130,7 @@ fn entries_are_added_once_and_removed_by_filters() {
 
 #[test]
 fn first_users_come_with_their_entries_and_only_once() {
-    let mut lab = Lab::of(1);
+    let mut lab = newest();
     let entries = Acl::for_everything(&Principal::user("a"));
     let first = [credential("a", Some("p"))];
     let decided = users::create_first(lab.image(), &first, Some("a"), &"random".into());

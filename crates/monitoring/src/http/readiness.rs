@@ -51,7 +51,7 @@ impl Readiness {
         let stalls = crate::progress::report(services).stalls(services.cluster.broker_id.0);
         readiness.stalls = stalls.into_iter().map(|it| it.problem).collect();
         readiness.reasons.extend(services.tokens.iter().filter_map(|tokens| tokens.missing_keys()));
-        let expired = services.certificates.iter().filter(|it| it.seconds_left() < 0);
+        let expired = services.certificates.iter().filter(|it| it.has_expired());
         readiness
             .reasons
             .extend(expired.map(|it| format!("the certificate of listener {} has expired", it.listener)));

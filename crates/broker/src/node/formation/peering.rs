@@ -7,9 +7,9 @@ use std::time::Duration;
 use milena_cluster::Committed;
 use milena_config::BrokerConfig;
 use milena_config::quorum::join_address;
-use milena_listeners::peer::credentials::Proving;
+use milena_listeners::peer::credentials::{NodeProof, Proving};
 use milena_listeners::peer::node_certificates::Certificates;
-use milena_listeners::peer::node_port::{EarlierRun, NodePort};
+use milena_listeners::peer::node_port::{EarlierRun, NodePort, listeners_ask_for_protection};
 use milena_listeners::sockets::{self, ListenError};
 use milena_listeners::tls::ListenerTls;
 use milena_peer::security::{Credentials, Mode};
@@ -145,9 +145,18 @@ fn protection(config: &BrokerConfig, port: NodePort, credentials: Option<Credent
     let mode = port.mode(config);
     match &credentials {
         _ if port == NodePort::Unused => warn!(
-            "the controller listener is configured as protected, but nodes cannot recognise each other, so no other node \
-             is let in; to add nodes, set milena.peer.secret to the same text on each"
+            "this node is protected, and cannot recognise other nodes, so no other node is let in; to add nodes, set \
+             milena.peer.secret to the same text on each"
         ),
+        _ if matches!(port, NodePort::Closed(NodeProof::Login | NodeProof::Certificate))
+            && !config.roles().controller
+            && !listeners_ask_for_protection(config) =>
+        {
+            warn!(
+                "this broker joins only nodes that prove themselves, which a dedicated controller with PLAINTEXT cannot; \
+                 if it waits for the voters, add milena.peer.secret=SECRET to every node, with the same text"
+            );
+        }
         Some(how) if mode > Mode::Off => info!(%mode, ?how, "connections between nodes can be protected"),
         _ => {}
     }
