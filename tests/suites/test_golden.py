@@ -21,6 +21,8 @@ from harness.waiting import LIMIT
 
 pytestmark = pytest.mark.skipif(KIND == "apache", reason="the directories are Milena's")
 
+# From this level on, a group has a position in each of its partitions, so its members can be removed safely.
+WITH_STARTS = 15
 # Together they hold every kind of state.
 IN_THE_GATE = (
     "0.1-5d85127-killed",
@@ -71,6 +73,10 @@ def test_directory_of_a_released_build_is_read_raised_written_and_read_again(tmp
     if users or listings:
         golden.enable_authorizer(cluster)
     group = expected.pop("consumer_group", None)
+    if group and name.endswith("killed") and stored_level(cluster.brokers[1]) >= WITH_STARTS:
+        # The copy of a killed cluster may have lost the ends of its logs. Each stored member leaves, which raises the epoch.
+        epoch = group["group_epoch"] + len(group["members"])
+        group = {"group_epoch": epoch, "assignment_epoch": epoch, "members": []}
     unfinished = expected.pop("share_group", None)
     streams = expected.pop("streams_group", None)
     has_delayed_records = expected.pop("delayed_records", False)
