@@ -388,7 +388,7 @@ def test_broker_that_lacks_a_listener_gets_its_share_only_when_it_has_it(tmp_pat
 @pytest.mark.full
 def test_broker_with_a_listener_of_its_own_is_healthy_and_can_be_drained(tmp_path: Path) -> None:
     settings = QUICK | {"listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,TOOLS:PLAINTEXT,CONTROLLER:PLAINTEXT"}
-    cluster = Cluster(tmp_path, settings)
+    cluster = Cluster(tmp_path, settings, voters=1)
     add_listener(cluster.brokers[3], "TOOLS")
     with cluster:
         cluster.create("orders", assignment=[[3, 1]])
