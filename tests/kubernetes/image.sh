@@ -49,6 +49,8 @@ clients) clients "$4" "$5" ;;
 pause) pause ;;
 *) sed -n '2,6s/^# \?//p' "$0" >&2 && exit 2 ;;
 esac
+# The libraries keep their paths of this machine, where a newer compiler's may lie outside the loader's own folders.
+install -D -m 644 /etc/ld.so.cache "$root/etc/ld.so.cache"
 tar -C "$root" --numeric-owner -cf "$work/layer.tar" .
 printf '{"architecture":"%s","os":"linux","config":%s,"rootfs":{"type":"layers","diff_ids":["sha256:%s"]}}' \
     "$(dpkg --print-architecture)" "$config" "$(sha256sum <"$work/layer.tar" | cut -d' ' -f1)" >"$work/config.json"
