@@ -27,13 +27,14 @@ clients() {
         --add-modules java.management,java.naming,java.security.jgss,jdk.crypto.ec,jdk.unsupported
     javac -proc:none -cp "$2/*" -d "$root/load" "$here/Load.java"
     python=$(realpath "$1")
-    standard=$("$1" -c 'import sysconfig; print(sysconfig.get_path("stdlib"))')
+    standard=$(realpath "$("$1" -c 'import sysconfig; print(sysconfig.get_path("stdlib"))')")
     packages=$("$1" -c 'import sysconfig; print(sysconfig.get_path("platlib"))')
     cp -r "$2"/{kafka-clients,slf4j-api}-*.jar "$packages"/confluent_kafka* "$here/load.py" "$root/load"
     tar -cP --exclude={site-packages,test,'config-*'} "$python" "$standard" | tar -xC "$root" 2>/dev/null
     ln -s "$python" "$root/bin/python"
     # ldd fails for a file that needs no library.
-    { find "$python" "$root" -type f \( -name '*.so*' -o -path "$python" \) -exec ldd {} + 2>/dev/null || true; } |
+    { find "$python" "$standard/lib-dynload" "$root" -type f \( -name '*.so*' -o -path "$python" \) \
+        -exec ldd {} + 2>/dev/null || true; } |
         grep -oP '\s\K/\S+(?= \()' | grep -vF "$root" | sort -u | xargs cp -L --parents -t "$root"
     config='{"User":"1000:0","Env":["PATH=/java/bin:/bin"],"WorkingDir":"/load","Cmd":["sleep","3600"]}'
 }
