@@ -7,6 +7,7 @@ use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use milena_admin::failure::{Failure, Outcome};
+use milena_config::BrokerConfig;
 use milena_tool_common::platform;
 use milena_tool_common::security::SecurityArgs;
 use rustix::process::Signal;
@@ -84,6 +85,13 @@ impl Place {
     }
 }
 
+/// Whether a broker with these settings needs a proof for other nodes. It reports wrong settings by itself.
+fn checks_clients(settings: &[String]) -> bool {
+    let pairs = settings.iter().filter_map(|it| it.split_once('='));
+    let config = BrokerConfig::new(pairs.map(|(name, value)| (name.to_owned(), value.to_owned())).collect());
+    config.is_ok_and(|it| it.checks_clients())
+}
+
 impl Nodes {
     /// Starts a broker of this binary at each place, with the command that `adjust` has seen. They are not waited for,
     /// and end with the calling thread.
@@ -93,17 +101,23 @@ impl Nodes {
         adjust: impl Fn(&mut Command) -> Outcome,
     ) -> Outcome<Self> {
         let (program, mut list) = (platform::own_program()?, Vec::new());
+        let secret = milena_random::uuid().to_string();
         for (id, place) in (1..).zip(&places) {
             let mut words = place.wrapper.iter().map(OsStr::new).chain([program.as_os_str()]);
             let mut command = Command::new(words.next().expect("the program is one of them"));
             command.args(words).arg("serve").arg("--data-dir").arg(&place.data_dir);
-            for pair in Place::settings_of(id, &places).iter().chain(settings) {
+            let pairs = [Place::settings_of(id, &places), settings.to_vec()].concat();
+            for pair in &pairs {
                 command.args(["--set", pair]);
             }
             let log = File::options().create(true).append(true).open(&place.log)?;
             command.stdin(Stdio::null()).stderr(log.try_clone()?).stdout(log);
             platform::end_with_this_thread(&mut command);
             adjust(&mut command)?;
+            if checks_clients(&pairs) {
+                // Other users can read a command line. A secret among the settings wins.
+                command.env("KAFKA_MILENA_PEER_SECRET", &secret);
+            }
             let launch = Launch::Own { command: Box::new(command), log: place.log.clone(), log_start: 0 };
             let mut node = Node { id, launch, child: None };
             node.start()?;
