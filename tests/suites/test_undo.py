@@ -475,7 +475,7 @@ def test_each_step_needs_its_rights(tmp_path: Path) -> None:
         allow("Describe", "--topic wages")
         assert "wages" in alice("topic list --deleted", 0)
         assert "delete on the topic wages" in alice("topic delete wages --purge --only-deleted").lower()
-        for operation, name in (("read", "wages"), ("create", "mine"), ("delete", "mine")):
+        for operation, name in (("read", "wages"), ("delete", "wages"), ("create", "mine"), ("delete", "mine")):
             assert f"{operation} on the topic {name}" in alice("topic restore wages --as mine --replace").lower()
             allow(operation, f"--topic {name}")
         alice("topic restore wages --as mine --replace", 0)
