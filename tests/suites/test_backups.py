@@ -173,6 +173,7 @@ def test_idle_broker_writes_no_more_backups(tmp_path, refuses_deletions):
 def test_unchanged_backups_are_written_again_when_they_have_vanished(site):
     with site.broker("old") as old:
         create(old, "t")
+        write(old, "t", "a")
         milena(old, "schema", "register", "s", "-", stdin='"int"')
         until(lambda: list(site.store.glob("*/schemas/*")))
         backed_up(old)
