@@ -39,10 +39,8 @@ groups:
         annotations:
           summary: "The cluster has no controller, or the controller does not answer the scraper."
           action: "Start a majority of the voters. `milena cluster health` names the silent ones."
-      # It is silent while a node of an earlier release runs, which may lead without reporting it.
       - alert: MilenaNoRaftLeader
         expr: max by (kafka_cluster, group) (milena_raft_group_leader{group!="cluster"}) == 0
-          unless on (kafka_cluster) (milena_build_info unless on (kafka_cluster, instance) milena_raft_group_leader)
         for: 30s
         labels: {severity: critical}
         annotations:
@@ -69,11 +67,8 @@ groups:
         annotations:
           summary: "{{ $value }} partitions have replicas out of sync."
           action: "Restart no further broker, and run `milena doctor`."
-      # The second half is for a controller of release 0.5.0 or earlier, which reports no conditions.
       - alert: MilenaFencedBrokers
         expr: count by (kafka_cluster) (milena_broker_condition{condition!~"up|stopped|drained|disk-full"})
-          or (sum by (kafka_cluster) (kafka_controller_kafkacontroller_fencedbrokercount) > 0
-          unless on (kafka_cluster) milena_broker_condition)
         for: 10m
         labels: {severity: warning}
         annotations:
@@ -197,13 +192,27 @@ groups:
         annotations:
           summary: "Producers wait long for {{ $labels.instance }}."
           action: "`milena cluster events --kind slow-request` shows where the time went."
-      - alert: MilenaBrokerLacksListener
-        expr: milena_lacking_listeners > 0
+      - alert: MilenaLateTransaction
+        expr: sum by (kafka_cluster) (kafka_server_replicamanager_partitionswithlatetransactionscount) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "Consumers with read_committed stand still in {{ $value }} partitions."
+          action: "`milena txn find-hanging --longer-than 0` names the transactions. Abort them."
+      - alert: MilenaSettingsDiffer
+        expr: max by (kafka_cluster) (milena_different_settings) > 0
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} settings that must agree differ between the brokers."
+          action: "`milena doctor` names them, and the value that is in force."
+      - alert: MilenaListenerIsWrong
+        expr: milena_listener_faults > 0
         for: 10m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} lacks a listener of the other brokers, whose clients cannot reach it."
-          action: "`milena doctor` names the listener. Add it to the broker's settings, and restart it."
+          summary: "{{ $labels.instance }} lacks a listener of the other brokers, or advertises the address of one."
+          action: "`milena doctor` names the listener. Correct the broker's settings, and restart it."
       - alert: MilenaCertificateExpires
         expr: milena_tls_certificate_expiry_seconds < 14 * 86400
         labels: {severity: warning}

@@ -260,7 +260,7 @@ prepare_packaging() {
 
 # Debian has promtool in the package of the server, whose installation would start it.
 prepare_promtool() {
-    command -v promtool >/dev/null && return 0
+    command -v promtool >/dev/null && command -v prometheus >/dev/null && return 0
     command -v apt-get >/dev/null || return 2
     fetched promtool unpack_prometheus "$cache/promtool"
 }

@@ -1,17 +1,12 @@
 # suite: alerts, part cluster, needs promtool, full only, covers deploy/monitoring
-"""The shipped alerts about disks and groups, evaluated by Prometheus' own tool."""
+"""The shipped alerts about disks and groups, evaluated by Prometheus' own tool with their real times."""
 
 import json
-import os
-import pathlib
-import shutil
 
 import pytest
-from harness.broker import REPO
 from harness.commands import run
+from harness.prometheus import RULES, program
 
-CACHE = pathlib.Path(os.environ.get("MILENA_TEST_CACHE", REPO / ".cache"))
-PROMTOOL = shutil.which("promtool") or CACHE / "promtool/usr/bin/promtool"
 GB = 10**9
 LABELS = 'kafka_cluster="shop",instance="one"'
 
@@ -29,8 +24,8 @@ def check(folder, free, **expected):
     ]
     test = {"interval": "1m", "input_series": inputs, **expected}
     file = folder / "test.json"
-    file.write_text(json.dumps({"rule_files": [str(REPO / "deploy/monitoring/alerts.yml")], "tests": [test]}))
-    run(PROMTOOL, "test", "rules", file)
+    file.write_text(json.dumps({"rule_files": [str(RULES)], "tests": [test]}))
+    run(program("promtool"), "test", "rules", file)
 
 
 def falling(start, each, minutes):

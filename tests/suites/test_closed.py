@@ -12,13 +12,13 @@ from pathlib import Path
 
 import confluent_kafka
 import pytest
-from harness import monitoring, tiers
+from harness import monitoring, tiers, wire
 from harness.broker import KIND, MILENA, PEER_SECRET, Broker, free_port
 from harness.certificates import Authority
 from harness.cluster import Cluster, Load, judged
 from harness.commands import run
 from harness.drivers import BY_NAME, await_line
-from harness.mirrors import create, write
+from harness.mirrors import EARLIEST, create, offset, write
 from harness.monitoring import PATIENT, findings, milena, milena_json, problems, tool
 from harness.waiting import until
 from test_balance import QUICK
@@ -30,6 +30,7 @@ AUTHORIZER = {"authorizer.class.name": "org.apache.kafka.metadata.authorizer.Sta
 TRUSTING = AUTHORIZER | {"super.users": "User:ANONYMOUS"}
 MECHANISMS = ("SCRAM-SHA-256", "SCRAM-SHA-512")
 LINE_TO_ADD = "milena.peer.secret=SECRET"
+OFFSET_METADATA_TOO_LARGE = 12
 
 
 def add_listener(broker: Broker, name: str) -> str:
@@ -376,7 +377,7 @@ def test_broker_that_lacks_a_listener_gets_its_share_only_when_it_has_it(tmp_pat
         cluster.create("orders", 8, replication=1)
         with monitoring.with_http(joining(cluster, 2, settings)) as new:
             until(lambda: "broker 2 lacks the listener OUTSIDE" in tool(first, "cluster balance"))
-            assert leaders() == {1} and monitoring.metric(new, "milena_lacking_listeners") == 1
+            assert leaders() == {1} and monitoring.metric(new, "milena_listener_faults") == 1
             assert "broker 2 lacks the listener OUTSIDE" in problems(first)["lacking-listener"]
             assert "broker 2 lacks the listener OUTSIDE" in milena(first, "cluster", "health", code=1).stdout
         add_listener(new, "OUTSIDE")
@@ -395,3 +396,63 @@ def test_broker_with_a_listener_of_its_own_is_healthy_and_can_be_drained(tmp_pat
         until(lambda: milena(cluster.brokers[1], "cluster", "health", code=None).returncode == 0)
         tool(cluster.brokers[1], "cluster drain 3")
         until(lambda: sorted(cluster.partitions("orders")[0]["replica_nodes"]) == [1, 2])
+
+
+@pytest.mark.full
+def test_broker_that_advertises_the_address_of_another_gets_no_share(tmp_path: Path) -> None:
+    settings = QUICK | {"listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,OUTSIDE:PLAINTEXT,CONTROLLER:PLAINTEXT"}
+    cluster = Cluster(tmp_path, settings, count=1)
+    first, new = cluster.brokers[1], joining(cluster, 2, settings)
+    taken, own = add_listener(first, "OUTSIDE"), add_listener(new, "OUTSIDE")
+    right = new.settings["advertised.listeners"]
+    new.settings["advertised.listeners"] = right.replace(own, taken)
+    fault = f"broker 2 advertises {taken} for OUTSIDE, as broker 1 does"
+
+    def leaders() -> set[int]:
+        return {it["leader_id"] for it in cluster.partitions("orders").values()}
+
+    with cluster:
+        cluster.create("orders", 8, replication=1)
+        with new:
+            until(lambda: fault in tool(first, "cluster balance"))
+            assert leaders() == {1} and fault in str(findings(first, "shared-address"))
+            assert fault in milena(first, "cluster", "health", code=1).stdout
+        new.settings["advertised.listeners"] = right
+        with new:
+            until(lambda: leaders() == {1, 2})
+            assert findings(first, "shared-address") == []
+
+
+def test_file_of_one_broker_changes_no_topic_and_no_group_until_all_have_it(tmp_path: Path) -> None:
+    eager = PATIENT | {"log.retention.check.interval.ms": "100", "log.initial.task.delay.ms": "0"}
+    other = {"log.retention.ms": "1", "message.max.bytes": "100", "offset.metadata.max.bytes": "1"}
+    cluster = Cluster(tmp_path, eager, count=1)
+    first = cluster.brokers[1]
+
+    def commit_code() -> int:
+        partitions = [{"partition_index": 0, "committed_offset": 1, "committed_metadata": "long"}]
+        topics, to = [{"name": "orders", "partitions": partitions}], cluster.coordinator("g")
+        with wire.Peer({1: first, 2: new}[to].address) as peer:
+            return int(peer.ask("OffsetCommit", 7, group_id="g", topics=topics)["topics"][0]["partitions"][0]["error_code"])
+
+    with cluster:
+        cluster.create("earlier", 1, replication=1)
+        with monitoring.with_http(joining(cluster, 2, eager | other)) as new:
+            cluster.create("orders", assignment=[[2]])
+            cluster.create("witness", assignment=[[2]], retention_ms=1)
+            for topic in ("orders", "witness"):
+                write(new, topic, "a record of more than a hundred bytes " * 3)
+            until(lambda: offset(new, "witness", EARLIEST) == 1)
+            assert offset(new, "orders", EARLIEST) == 0
+            until(commit_code, meets=lambda it: it == 0)
+            problem = "log.retention.ms differs between brokers: unset on 1; 1 on 2; until they agree, it is unset on all"
+            assert problem in [it["problem"] for it in findings(first, "different-settings")]
+            health = milena_json(first, "cluster", "health")
+            assert health["different_settings"] == sorted(other) and monitoring.metric(new, "milena_different_settings") == 3
+
+            first.stop()
+            first.settings |= other
+            first.start()
+            until(lambda: offset(new, "orders", EARLIEST) == 1)
+            until(commit_code, meets=lambda it: it == OFFSET_METADATA_TOO_LARGE, ignoring=OSError)
+            assert findings(first, "different-settings") == []

@@ -10,6 +10,7 @@ import time
 from collections.abc import Iterator
 from pathlib import Path
 
+import kafka
 import pytest
 from confluent_kafka import Consumer, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, ConfigResource
@@ -195,6 +196,37 @@ def test_member_that_keeps_its_position_over_a_rebalance_reads_a_topic_that_is_c
         running.wait_read(new)
 
 
+@pytest.mark.full
+def test_member_that_keeps_its_position_and_has_no_offset_reads_a_topic_that_is_created_again(
+    node: Broker, topic: str
+) -> None:
+    class BeginAtStart(kafka.ConsumerRebalanceListener):
+        """The group gets no start, as if the deletion had come before it was stored."""
+
+        def on_partitions_revoked(self, revoked) -> None:
+            pass
+
+        def on_partitions_assigned(self, assigned) -> None:
+            if assigned and not read:
+                consumer.seek(kafka.TopicPartition(topic, 0), 0)
+
+    def poll() -> list[bytes]:
+        read.extend(it.value for records in consumer.poll(100).values() for it in records)
+        return read
+
+    create(node, topic)
+    write(node, topic, "a", "b")
+    with contextlib.closing(kafka.KafkaConsumer(bootstrap_servers=node.address, group_id=topic)) as consumer:
+        read: list[bytes] = []
+        consumer.subscribe([topic], listener=BeginAtStart())
+        until(poll, meets=lambda it: len(it) == 2)
+        with wire.Peer(node.address) as peer:
+            peer.ask("DeleteTopics", 3, topic_names=[topic], timeout_ms=10_000)
+        create(node, topic)
+        write(node, topic, "c", "d", "e")
+        until(poll, meets=lambda it: {b"c", b"d", b"e"} <= set(it))
+
+
 def test_another_reader_of_the_same_host_gives_a_paused_member_no_start(node: Broker, topic: str) -> None:
     create(node, topic)
     write(node, topic, "first", "second")
@@ -252,6 +284,28 @@ def test_commit_deletion_and_jump_between_two_measurements_are_told(node: Broker
     until(lambda: [missed(node, it)[-1:] for it in names], meets=lambda it: it == told)
     # A finding names only the first groups.
     tool(node, f"group delete {' '.join(names)}")
+
+
+@pytest.mark.full
+def test_two_jumps_between_two_measurements_are_both_told(node: Broker, topic: str) -> None:
+    create(node, topic)
+    write(node, topic, *range(10), **{"linger.ms": 0})
+    mirrors.commit(node, topic, topic, 0)
+    settings = {"bootstrap.servers": node.address, "group.id": topic, "enable.auto.commit": False}
+    with contextlib.closing(Consumer(settings | {"enable.partition.eof": True, "fetch.wait.max.ms": 10})) as consumer:
+        consumer.subscribe([topic])
+        assert len(consumer.consume(11, LIMIT)) == 11
+        for end in (100, 190):
+            consumer.commit(offsets=[TopicPartition(topic, 0, end - 90)], asynchronous=False)
+            consumer.pause(consumer.assignment())
+            consumer.seek(TopicPartition(topic, 0, end - 90))
+            write(node, topic, *range(90), **{"linger.ms": 0})
+            assert mirrors.delete_records(node, topic, end - 50) == 0
+            consumer.resume(consumer.assignment())
+            assert consumer.poll(LIMIT).offset() == end
+        consumer.commit(offsets=[TopicPartition(topic, 0, 190)], asynchronous=False)
+    until(lambda: values(scrape([node]), "milena_consumergroup_missed_records_total", group=topic) == [180])
+    tool(node, f"group delete {topic}")
 
 
 @pytest.mark.full

@@ -94,11 +94,11 @@ pub(crate) fn write_faults(id: i32, report: &StorageReport) -> Option<String> {
     Some(format!("broker {id} cannot write {}: {error}", crate::some_of(Vec::from_iter(names))))
 }
 
-/// A sentence about a listener of other brokers that this one does not have.
-pub(crate) fn lacking_listener(id: i32, listener: &str) -> String {
-    format!(
-        "broker {id} lacks the listener {listener} of other brokers, so its clients cannot reach what broker {id} leads"
-    )
+/// By name. Each broker compares all, by the same metadata.
+pub(crate) fn different_settings<'a>(
+    hosts: impl Iterator<Item = &'a HostReport>,
+) -> BTreeMap<String, (String, String)> {
+    hosts.flat_map(|it| it.different_settings.clone()).collect()
 }
 
 /// The problem and the way on, if brokers have met nodes with another history of the cluster.

@@ -43,6 +43,8 @@ pub struct Health {
     pub at_min_isr: Vec<String>,
     /// See [`UnhealthyPartitions::single_replica`].
     pub single_replica: Vec<String>,
+    /// The settings that must agree, and differ between brokers. They are no fault: each rolling change of a file has some.
+    pub different_settings: Vec<String>,
     /// When the logs of all brokers were last verified; `None` if that is not known of one.
     pub verified_ms: Option<i64>,
     /// The deleted topics that this client may describe and the disks keep; `None` if no broker tells.
@@ -77,6 +79,7 @@ impl Health {
             .with_failed_directories(hosts.iter().filter_map(|(id, it)| Some((*id, it.as_ref().ok()?))))
             .with_scrubs(hosts.iter().filter_map(|(id, it)| Some((*id, it.as_ref().ok()?))))
             .with_listeners(hosts.iter().filter_map(|(id, it)| Some((*id, it.as_ref().ok()?))))
+            .with_different_settings(hosts.values().flatten())
             .with_open_node_ports(hosts.values().flatten());
         let answering = Vec::from_iter(hosts.iter().filter(|(_, it)| it.is_ok()).map(|(id, _)| *id));
         // Without a controller nothing works anyway, and each question would wait for an election.
@@ -118,6 +121,7 @@ impl Health {
             .with_failed_directories(found.hosts.iter().map(|(id, it)| (*id, &it.report)))
             .with_scrubs(found.hosts.iter().map(|(id, it)| (*id, &it.report)))
             .with_listeners(found.hosts.iter().map(|(id, it)| (*id, &it.report)))
+            .with_different_settings(found.hosts.values().map(|it| &it.report))
             .with_open_node_ports(found.hosts.values().map(|it| &it.report))
             .with_misadvertised(found.misadvertised.clone())
     }
@@ -176,11 +180,11 @@ impl Health {
         self
     }
 
-    /// Adds the listeners that shut their clients out. One that only few brokers have may be meant for their tools.
+    /// Adds the listeners that shut their clients out.
     fn with_listeners<'a>(mut self, hosts: impl Iterator<Item = (i32, &'a HostReport)>) -> Self {
         for (id, host) in hosts {
-            let lacking = host.lacking_listeners.iter().filter(|(_, is_usual)| **is_usual);
-            self.reasons.extend(lacking.map(|(name, _)| conditions::lacking_listener(id, name)));
+            let faults = host.listener_faults.iter().filter(|it| it.shuts_clients_out);
+            self.reasons.extend(faults.map(|it| it.problem.clone()));
             let expired = host.certificate_seconds.iter().filter(|(_, seconds)| **seconds < 0);
             self.reasons.extend(
                 expired.map(|(name, _)| {
@@ -190,6 +194,10 @@ impl Health {
         }
         self.healthy &= self.reasons.is_empty();
         self
+    }
+
+    fn with_different_settings<'a>(self, hosts: impl Iterator<Item = &'a HostReport>) -> Self {
+        Self { different_settings: conditions::different_settings(hosts).into_keys().collect(), ..self }
     }
 
     fn with_open_node_ports<'a>(mut self, hosts: impl Iterator<Item = &'a HostReport>) -> Self {
@@ -271,6 +279,7 @@ impl Health {
             silent_voters: quorum.map(Quorum::silent_voters).unwrap_or_default(),
             fenced_brokers,
             misadvertised_brokers: Vec::new(),
+            different_settings: Vec::new(),
             verified_ms: None,
             deleted_topics: None,
             deleted_bytes: None,

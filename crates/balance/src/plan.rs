@@ -8,7 +8,7 @@ use milena_metadata::decide::Decision;
 use milena_metadata::decide::broker_lists::BrokerList;
 use milena_metadata::decide::moves::MoveStep;
 use milena_metadata::records::PartitionSet;
-use milena_metadata::{BrokerId, Image, MoveCause, Partition, Record, Resource};
+use milena_metadata::{BrokerId, Image, ListenerFault, MoveCause, Partition, Record, Resource};
 use milena_wire::Uuid;
 
 use crate::layout::BrokerSummary;
@@ -68,7 +68,7 @@ pub enum Wait {
     Reassignment(String),
     NoRelief(BrokerId),
     TooFullToFill(BrokerId),
-    LacksListener(BrokerId, String),
+    Listener(ListenerFault),
     Busy { broker: BrokerId, left_ms: i64 },
 }
 
@@ -150,12 +150,7 @@ impl fmt::Display for Wait {
                 f,
                 "the disk of broker {broker} is filling up and no replica can move; add a broker or shorten retention"
             ),
-            Self::LacksListener(broker, name) => {
-                write!(
-                    f,
-                    "broker {broker} lacks the listener {name} of the others; it gets its share when it has that"
-                )
-            }
+            Self::Listener(fault) => write!(f, "{fault}; it gets its share when that is corrected"),
             Self::TooFullToFill(broker) => {
                 write!(f, "broker {broker} has too little free space to take its share")
             }
@@ -178,7 +173,7 @@ impl fmt::Display for Obstacle {
             Self::NoSpace => "no other broker has enough free space",
             Self::Reassignment => "a client's reassignment is under way",
             Self::Listener => {
-                "the brokers that could take a replica lack a listener of its leader; add it to them"
+                "the brokers that could take a replica lack a listener or share an address; milena doctor names them"
             }
             Self::MinimumAboveReplicas => "min.insync.replicas is above the number of replicas; lower it",
         })

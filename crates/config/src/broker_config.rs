@@ -7,8 +7,8 @@ use crate::budgets::Budgets;
 use crate::listeners::{Listeners, Purpose};
 use crate::quorum::Quorum;
 use crate::roles::Roles;
-use crate::tables;
-use crate::{Invalid, JavaProperties, Overrides, Scope, StartError, Value};
+use crate::{Agreement, Invalid, JavaProperties, Overrides, Scope, StartError, Value};
+use crate::{agreement, tables};
 
 /// Settings in force for one broker. Cheap to clone.
 ///
@@ -17,6 +17,8 @@ use crate::{Invalid, JavaProperties, Overrides, Scope, StartError, Value};
 pub struct BrokerConfig {
     values: Arc<[Vec<Value>]>,
     layers: Arc<[Overrides; 3]>,
+    /// The settings of the start. In the static layer, the cluster's values can replace some.
+    file: Arc<Overrides>,
     listeners: Arc<Listeners>,
     quorum: Arc<Quorum>,
     java: Arc<JavaProperties>,
@@ -59,11 +61,13 @@ impl BrokerConfig {
             }
         }
         name_node_twice(&mut start);
+        let file = Arc::new(start.clone());
         let layers = [Overrides::new(), Overrides::new(), start];
         let values = values(&layers);
         let mut config = Self {
             values,
             layers: Arc::new(layers),
+            file,
             listeners: Arc::default(),
             quorum: Arc::default(),
             java: Arc::default(),
@@ -92,6 +96,29 @@ impl BrokerConfig {
         own.retain(|name, _| !crate::own::BROKER_LISTS.contains(&name.as_str()));
         let layers = [own, changeable(all_brokers), self.layer(Layer::Static).clone()];
         Self { values: values(&layers), layers: Arc::new(layers), budgets: Arc::default(), ..self.clone() }
+    }
+
+    /// What this broker's file says of the settings that must agree.
+    pub fn marked_in_file(&self) -> Overrides {
+        agreement::marked(&self.file)
+    }
+
+    /// This broker with the cluster's values of the shared settings, in place of those of its file.
+    pub fn with_shared(&self, cluster: &Overrides) -> Self {
+        let (own, mut start) = (self.marked_in_file(), Overrides::clone(&self.file));
+        for name in agreement::rows().filter(|it| it.agreement == Agreement::Shared).map(|it| it.name) {
+            match cluster.get(name) {
+                value if value == own.get(name) => {}
+                Some(value) => _ = start.insert(name.to_owned(), value.clone()),
+                None => _ = start.remove(name),
+            }
+        }
+        if start == *self.layer(Layer::Static) {
+            return self.clone();
+        }
+        let mut layers = (*self.layers).clone();
+        layers[Layer::Static as usize] = start;
+        Self { values: values(&layers), layers: Arc::new(layers), ..self.clone() }
     }
 
     /// Checks settings to be altered at run time: of one broker, or of all if `cluster`. Unknown names are stored as

@@ -5,7 +5,7 @@ use std::fmt::Write;
 
 use crate::altered::{is_of_key_store, is_read_at_start};
 use crate::tables::{self, resources, topic::TOPIC};
-use crate::{Effect, Scope, Setting};
+use crate::{Agreement, Effect, Scope, Setting};
 
 const HEAD: &str = "\
 # Settings
@@ -14,6 +14,7 @@ const HEAD: &str = "\
 
 Settings have Kafka's names, and a single node needs none. They come from [three sources](#where-settings-come-from).
 `milena config alter` changes those of topics and groups at run time, and a broker's settings that are marked with †.
+Those with ‡ or § [must agree](../cluster.md#settings-that-must-agree) in a cluster.
 
 Each section explains the settings that are Milena's own or differ from Kafka's. It then lists the others as
 `name=default`; a name alone has no default. `milena config describe broker 1 --all --documentation --format json`
@@ -169,9 +170,14 @@ fn with_default(row: &Setting) -> String {
     let is_obeyed = !is_read_at_start(row.name) || is_of_key_store(row.name);
     let mark =
         if is_obeyed && matches!(row.scope, Scope::PerBroker | Scope::ClusterWide) { "†" } else { "" };
+    let agreement = match row.agreement {
+        Agreement::Free => "",
+        Agreement::Shared => "‡",
+        Agreement::Compared => "§",
+    };
     match row.default {
-        None | Some("") => format!("`{}`{mark}", row.name),
-        Some(default) => format!("`{}={default}`{mark}", row.name),
+        None | Some("") => format!("`{}`{mark}{agreement}", row.name),
+        Some(default) => format!("`{}={default}`{mark}{agreement}", row.name),
     }
 }
 

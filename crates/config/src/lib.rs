@@ -11,6 +11,7 @@
 //!
 //! Absent on purpose: files, sockets, the process environment. Their contents arrive as arguments.
 
+pub mod agreement;
 mod altered;
 mod amounts;
 mod bitnami;
@@ -60,7 +61,7 @@ pub use kind::{ConfigType, Value};
 pub use resource_config::{ClientMetricsConfig, GroupConfig, OffsetReset};
 pub use roles::Roles;
 pub use schema_rules::{NameStrategy, SchemaRules};
-pub use setting::{Effect, Scope, Setting, Synonym, Unit};
+pub use setting::{Agreement, Effect, Scope, Setting, Synonym, Unit};
 pub use tier::AgeAndSize;
 pub use topic_config::{CompressionType, DEFAULT_MIN_ISR, TimestampType, TopicConfig};
 

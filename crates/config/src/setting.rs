@@ -29,6 +29,17 @@ pub enum Scope {
     Resource(&'static [Synonym]),
 }
 
+/// Whether the brokers of a cluster must have the same value of a setting.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Agreement {
+    /// Each broker may have its own.
+    Free,
+    /// A difference is reported, and each broker obeys its own file.
+    Compared,
+    /// A difference is reported, and all brokers obey one value meanwhile. So nothing may read it only at the start.
+    Shared,
+}
+
 /// A broker setting that applies when this one is not set.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Synonym {
@@ -75,6 +86,7 @@ pub struct Setting {
     pub scope: Scope,
     /// Whether it is obeyed.
     pub effect: Effect,
+    pub agreement: Agreement,
     /// What it does, for people; starts with a blank, as doc comments do.
     pub raw_doc: &'static str,
 }
@@ -118,11 +130,11 @@ impl Setting {
 /// Declares a table and, on `$view`, one typed accessor per row.
 ///
 /// A row reads: doc comment; accessor; name; row type of [`crate::kind`]; default (`null` for "not set", a text for a
-/// negative number); check; scope; effect. `$part` is the index of the table within the view.
+/// negative number); check; scope; effect; agreement, unless it is free. `$part` is the index of the table within the view.
 macro_rules! settings {
     ($view:ident part $part:literal $table:ident: $(
         $(#[doc = $doc:literal])+
-        $field:ident: $name:literal, $kind:ident = $default:tt, $check:expr, $scope:expr, $effect:expr;
+        $field:ident: $name:literal, $kind:ident = $default:tt, $check:expr, $scope:expr, $effect:expr $(, $agreement:ident)?;
     )*) => {
         /// The rows of this page, in the order in which they are declared.
         pub static $table: &[$crate::Setting] = &[$($crate::Setting {
@@ -133,6 +145,7 @@ macro_rules! settings {
             check: $check,
             scope: $scope,
             effect: $effect,
+            agreement: [$($crate::Agreement::$agreement,)? $crate::Agreement::Free][0],
             raw_doc: concat!($($doc, " "),+),
         }),*];
 

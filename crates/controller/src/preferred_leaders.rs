@@ -24,6 +24,8 @@ impl PreferredLeaders {
     pub(crate) fn check(&mut self, image: &Image, percentage: i32) -> Vec<(String, Vec<i32>)> {
         let mut share: BTreeMap<BrokerId, (usize, usize)> = BTreeMap::new();
         let mut ready = BTreeSet::new();
+        let misaddressed =
+            BTreeSet::from_iter(image.brokers().map(|it| it.id).filter(|id| image.shares_address(*id)));
         for (topic, (index, partition)) in
             image.topics().flat_map(|topic| topic.iter().map(move |it| (topic, it)))
         {
@@ -38,6 +40,7 @@ impl PreferredLeaders {
                 && partition.isr.contains(&preferred)
                 && !partition.is_reassigning()
                 && partition.leader.is_none_or(|leader| image.keeps_listeners(leader, preferred))
+                && !misaddressed.contains(&preferred)
             {
                 ready.insert((topic.id, index));
             }

@@ -41,27 +41,6 @@ impl Broker {
     }
 }
 
-impl crate::Image {
-    /// Whether the clients of `leader` could follow a leadership to `successor`: that has each of their listeners.
-    pub fn keeps_listeners(&self, leader: BrokerId, successor: BrokerId) -> bool {
-        let Some((leader, successor)) = self.broker(leader).zip(self.broker(successor)) else { return true };
-        leader.endpoints.iter().all(|it| successor.endpoint(&it.listener).is_some())
-    }
-
-    /// The listeners of active brokers that `id` lacks, each with whether at least half of them have it.
-    pub fn lacking_listeners(&self, id: BrokerId) -> Vec<(&str, bool)> {
-        let Some(own) = self.broker(id) else { return Vec::new() };
-        let active = || self.brokers().filter(|it| it.is_active());
-        let mut counts = std::collections::BTreeMap::<&str, usize>::new();
-        for endpoint in
-            active().flat_map(|it| &it.endpoints).filter(|it| own.endpoint(&it.listener).is_none())
-        {
-            *counts.entry(&endpoint.listener).or_default() += 1;
-        }
-        counts.into_iter().map(|(name, count)| (name, 2 * count >= active().count())).collect()
-    }
-}
-
 /// Address of a broker for the clients of one listener.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Endpoint {

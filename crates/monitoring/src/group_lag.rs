@@ -35,8 +35,9 @@ const INTERVAL: Duration = Duration::from_secs(5);
 /// The interval is at least this many times as long as the last report took, up to [`LONGEST_INTERVAL`].
 const REST: u32 = 20;
 const LONGEST_INTERVAL: Duration = Duration::from_secs(60);
-/// Shortest interval between two looks at the groups for fetches that are out of range.
-const REFUSAL_PAUSE: Duration = Duration::from_millis(250);
+/// After each look at the groups for a fetch that is out of range, the pause before the next grows by this. That bounds
+/// the looks of an interval, and leaves none out unless refusals come without end.
+const REFUSAL_PAUSE: Duration = Duration::from_micros(500);
 /// Partitions of groups that are reported one by one: those with the highest lag.
 const MOST_PARTITIONS: usize = 4_000;
 /// As [`MOST_PARTITIONS`], for topics of groups.
@@ -120,6 +121,8 @@ impl LagSum {
 /// What metrics report. The lists begin with the highest lag.
 #[derive(Debug, Default)]
 pub(crate) struct LagReport {
+    /// When the next measurement should begin, unless there are no groups.
+    due: Option<Instant>,
     pub(crate) groups: BTreeMap<Arc<str>, LagSum>,
     /// By group and topic.
     pub(crate) topics: Vec<([Arc<str>; 2], LagSum)>,
@@ -161,8 +164,9 @@ impl GroupLags {
         }
     }
 
-    pub(crate) fn newest(&self) -> Arc<LagReport> {
-        self.newest.load_full()
+    /// `None` if the measurements have stopped, as on a disk that hangs.
+    pub(crate) fn newest(&self) -> Option<Arc<LagReport>> {
+        Some(self.newest.load_full()).filter(|it| it.due.is_none_or(|due| due.elapsed() < LONGEST_INTERVAL))
     }
 
     /// The present lag of all groups, or of one with its partitions. Only the topics count for which `shows` is true.
@@ -229,7 +233,7 @@ impl GroupLags {
 
     /// Adds the groups that have missed records or are about to, by the newest report.
     pub(crate) fn add_losses(&self, storage: &mut StorageReport) {
-        let report = self.newest();
+        let report = self.newest.load();
         let missed = report.missed.iter().filter(|(_, (_, is_recent))| *is_recent);
         storage.missed_records =
             missed.take(MOST_TOPICS).map(|(group, it)| (group.to_string(), it.0)).collect();
@@ -273,8 +277,9 @@ impl GroupLags {
                     let is_at_risk = sum.retention_used >= RISKY_SHARE && growth > 0.0;
                     sum.loss_seconds = is_at_risk.then(|| (1.0 - sum.retention_used).max(0.0) / growth);
                 }
-                self.newest.store(Arc::new(LagReport { preparing, ..report }));
                 interval = (began.elapsed() * REST).clamp(INTERVAL, LONGEST_INTERVAL);
+                let due = (!report.groups.is_empty()).then(|| Instant::now() + interval);
+                self.newest.store(Arc::new(LagReport { due, preparing, ..report }));
             }
         };
         shutdown.run_until_cancelled(renewing).await;
@@ -288,7 +293,7 @@ impl GroupLags {
             loop {
                 self.partitions.listings.refused.notified().await;
                 found.push(self.coordination.snapshot());
-                tokio::time::sleep(REFUSAL_PAUSE).await;
+                tokio::time::sleep(REFUSAL_PAUSE * found.len() as u32).await;
             }
         };
         let _ = tokio::time::timeout(interval, collect).await;

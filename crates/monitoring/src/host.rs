@@ -7,11 +7,14 @@ use milena_cluster::peer_security;
 use milena_config::{budgets, own};
 use milena_listeners::peer::credentials::NodeProof;
 use milena_listeners::peer::node_port::must_be_closed;
+use milena_metadata::decide::broker_files::{self, Difference};
 use milena_metadata::decide::omitted;
+use milena_metadata::{Image, ListenerFaultKind};
 use milena_peer::security::Mode;
 use milena_replica_manager::spare_space::SpareSpace;
 use milena_reports::verification::{STATES_DIFFER, ScrubReport};
-use milena_reports::{DirReport, HostReport, StorageReport};
+use milena_reports::words::some_of;
+use milena_reports::{DirReport, HostReport, ListenerFinding, StorageReport};
 use milena_requests::api::services::Services;
 use milena_server_common::events::log_lines;
 use milena_server_common::{clock, platform};
@@ -51,8 +54,15 @@ pub(crate) fn report(services: &Services, offsets_after_end: Vec<(String, String
     let image = Arc::clone(&services.cluster.view.image());
     answer.tokens.denied_group =
         image.acls().iter().find(|it| it.denies_group()).map(|it| it.principal.to_string());
-    let lacking = image.lacking_listeners(services.cluster.broker_id).into_iter();
-    answer.lacking_listeners = lacking.map(|(name, is_usual)| (name.to_owned(), is_usual)).collect();
+    let faults = image.listener_faults(services.cluster.broker_id).into_iter();
+    answer.listener_faults = Vec::from_iter(faults.map(|it| ListenerFinding {
+        problem: format!("{it}, so clients may not reach what it leads"),
+        shares_address: matches!(it.kind, ListenerFaultKind::SharedAddress { .. }),
+        shuts_clients_out: it.shuts_clients_out(),
+    }));
+    let differences = broker_files::differences(&image);
+    answer.different_settings =
+        differences.iter().map(|it| (it.name.to_owned(), describe(it, &image))).collect();
     answer.first_user = image.acls().first_user().map(|it| it.name().to_owned());
     answer.storage.progress = crate::progress::report(services);
     answer.storage.offsets_after_end = offsets_after_end;
@@ -65,6 +75,24 @@ pub(crate) fn report(services: &Services, offsets_after_end: Vec<(String, String
     }));
     answer.storage.dropped_log_lines = log_lines::dropped_lately();
     answer
+}
+
+/// The problem, and what to do.
+fn describe(difference: &Difference, image: &Image) -> (String, String) {
+    let Difference { name, values, in_force } = difference;
+    let text = |value: &Option<String>| value.clone().unwrap_or_else(|| "unset".to_owned());
+    let each =
+        Vec::from_iter(values.iter().map(|(value, ids)| format!("{} on {}", text(value), some_of(ids))));
+    let mut problem = format!("{name} differs between brokers: {}", each.join("; "));
+    problem.extend(in_force.as_ref().map(|it| format!("; until they agree, it is {} on all", text(it))));
+    let advised = difference.advised();
+    let mut fix = advised.map_or(format!("remove {name}"), |it| format!("{name}={it}")) + " on every broker";
+    let others = values.iter().filter(|it| it.0.as_deref() != advised).flat_map(|it| it.1);
+    let mut absent = others.filter(|id| image.broker(**id).is_some_and(|it| it.fenced));
+    fix.extend(
+        absent.next().map(|id| format!("; if broker {id} will not return, milena cluster replace {id}")),
+    );
+    (problem, fix)
 }
 
 /// A partition's only replica stays its leader when the log is too damaged to open, so the metadata shows no fault.

@@ -21,6 +21,7 @@ pub(crate) fn report(services: &Services) -> ProgressReport {
         let name = |ms| (format!("{}-{}", replica.topic, replica.index), ms);
         report.partitions_ms.extend(waited_ms.filter(|_| takes_writes).map(name));
     }
+    report.late_transactions = services.partitions.with_late_transactions(&cluster.settings());
     let voters = cluster.cluster_raft.status().voters;
     let met = cluster.members.peers.iter().flat_map(|it| it.other_histories());
     let met = met.filter(|(id, at)| at.elapsed() < MET_FOR || voters.contains(id));

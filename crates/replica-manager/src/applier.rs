@@ -16,7 +16,7 @@ use milena_config::tables::RETIRED_TOPIC_SETTINGS;
 use milena_group::TopicId;
 use milena_log::recovery::{Others, Policy, Step};
 use milena_log::{Error, LastShutdown, Reason};
-use milena_metadata::decide::omitted;
+use milena_metadata::decide::{broker_files, omitted};
 use milena_metadata::{BrokerId, Delta, Image, Partition, PartitionChanged, Resource, Topic};
 use milena_partition::Lives;
 use milena_replica::{lives, origin};
@@ -70,9 +70,20 @@ pub struct Applier {
 }
 
 impl Applier {
-    fn apply_settings(&self, image: &Image) {
-        self.settings.apply(image, self.broker);
+    /// Returns whether the cluster's values of shared settings have changed.
+    fn apply_settings(&self, image: &Image) -> bool {
+        let has_changed = self.settings.apply(image, self.broker);
         self.fetchers.set_count(self.settings.broker().num_replica_fetchers() as u32);
+        for it in has_changed.then(|| broker_files::differences(image)).into_iter().flatten() {
+            if let Some(value) = &it.in_force {
+                let (setting, in_force) = (it.name, value.as_deref().unwrap_or("the default"));
+                warn!(
+                    setting,
+                    in_force, "the brokers' files differ; a value changes when all brokers have it"
+                );
+            }
+        }
+        has_changed
     }
 
     /// Applies everything committed so far, opening logs on several threads. Returns the partitions with a damaged log.
@@ -174,7 +185,7 @@ impl Applier {
             self.view.publish(image);
             return Vec::new();
         }
-        self.apply_settings(&image);
+        let has_new_defaults = self.apply_settings(&image);
         if delta.features {
             self.data_dirs.write_at(image.level());
             for replica in self.partitions.all() {
@@ -206,7 +217,8 @@ impl Applier {
             true => removed_dirs.extend(new.iter().filter_map(apply)),
             false => removed_dirs.extend(in_parallel(&new, apply).into_iter().flatten()),
         }
-        delta.configs.iter().for_each(|resource| self.configure(&image, resource));
+        let defaults = has_new_defaults.then_some(Resource::ALL_BROKERS);
+        delta.configs.iter().chain(&defaults).for_each(|resource| self.configure(&image, resource));
         for (replica, mut successor) in successors {
             *successor = self.partitions.get(replica.topic_id, replica.index);
         }

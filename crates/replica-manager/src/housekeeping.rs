@@ -119,6 +119,7 @@ impl Housekeeping {
             all.iter().for_each(|it| it.expire_producers(now_ms, after_ms));
             due.producers = now + millis(config.producer_id_expiration_check_interval_ms().into());
         }
+        self.partitions.late_transactions.watch(&all);
         // In every round: the disk of a tiered topic may hold only minutes of it.
         all.iter().filter(|it| it.is_tiered()).for_each(|it| it.retain_locally());
         let unix_ms = clock::unix_ms();

@@ -15,6 +15,7 @@ mod flusher;
 pub mod housekeeping;
 pub mod in_parallel;
 pub mod journal_writer;
+mod late_transactions;
 pub mod listings;
 pub mod longest_log;
 pub mod lost_dirs;

@@ -19,6 +19,7 @@ use milena_server_common::zones::{ZoneBytes, ZoneTraffic};
 use milena_wire::{ErrorCode, Text, Uuid};
 use tokio::time::Instant;
 
+use crate::late_transactions::LateTransactions;
 use crate::listings::Listings;
 use crate::namesakes::Alignments;
 use crate::replica::Replica;
@@ -42,7 +43,7 @@ pub enum TopicRef {
 pub struct Partitions {
     /// Why logs could not be opened at a second attempt, while further ones follow.
     pub(crate) open_errors: OpenErrors,
-    broker: BrokerId,
+    pub(crate) broker: BrokerId,
     map: RwLock<Map>,
     kept_from: Mutex<BTreeMap<(Uuid, i32), Offset>>,
     fetch_max_bytes: usize,
@@ -71,6 +72,7 @@ pub struct Partitions {
     pub alignments: Alignments,
     /// The offsets that clients have asked for lately.
     pub listings: Listings,
+    pub(crate) late_transactions: LateTransactions,
 }
 
 /// A batch for a partition of which this broker has no replica yet.
@@ -138,6 +140,7 @@ impl Partitions {
             findings: Findings::default(),
             alignments: Alignments::default(),
             listings: Listings::default(),
+            late_transactions: LateTransactions::default(),
         }
     }
 

@@ -282,6 +282,17 @@ impl EventList {
     }
 }
 
+/// Why the clients of a listener do not reach a broker.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ListenerFinding {
+    pub problem: String,
+    /// Whether another broker has its address. Otherwise it lacks the listener.
+    pub shares_address: bool,
+    /// False for a listener that only few brokers have: that may be meant for their tools.
+    pub shuts_clients_out: bool,
+}
+
 /// Facts about the process of a broker and its machine. `None` where the system does not tell.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
@@ -306,8 +317,9 @@ pub struct HostReport {
     pub connections: u64,
     /// Seconds until the certificate of each encrypted listener expires.
     pub certificate_seconds: BTreeMap<String, i64>,
-    /// The listeners of other brokers that this one lacks, and whether at least half of the brokers have each.
-    pub lacking_listeners: BTreeMap<String, bool>,
+    pub listener_faults: Vec<ListenerFinding>,
+    /// By name, the settings that must agree and differ between brokers: the problem, and what to do.
+    pub different_settings: BTreeMap<String, (String, String)>,
     /// By listener: why its renewed certificate is not in use.
     pub refused_certificates: BTreeMap<String, String>,
     /// Whether the port for other nodes lets everyone in, although the cluster is protected.

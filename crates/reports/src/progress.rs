@@ -15,6 +15,8 @@ pub struct ProgressReport {
     pub groups_ms: Vec<(String, u64)>,
     /// The partitions that it leads, with enough in-sync replicas and with records above the high watermark.
     pub partitions_ms: Vec<(String, u64)>,
+    /// The partitions that it leads, and in which a transaction is open for longer than any may last.
+    pub late_transactions: Vec<String>,
     /// The nodes that it has met, and that have another history of the cluster.
     pub other_histories: Vec<i32>,
 }

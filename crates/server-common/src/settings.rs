@@ -2,6 +2,7 @@
 
 use arc_swap::{ArcSwap, Guard};
 use milena_config::{BrokerConfig, Layer, Overrides};
+use milena_metadata::decide::broker_files;
 use milena_metadata::{BrokerId, Image, Resource};
 use std::sync::{Arc, Mutex};
 
@@ -60,10 +61,12 @@ impl Settings {
         parts.iter().try_for_each(|it| it.check(given, next))
     }
 
-    /// Applies the dynamic settings for all brokers and for this one.
-    pub fn apply(&self, image: &Image, broker: BrokerId) {
+    /// Applies the cluster's values of shared settings, and the dynamic ones for all brokers and for this one. Returns
+    /// whether the former have changed.
+    pub fn apply(&self, image: &Image, broker: BrokerId) -> bool {
         let all = image.overrides(&Resource::ALL_BROKERS);
         let own = image.overrides(&Resource::Broker(broker.0.to_string()));
-        self.broker.store(Arc::new(self.broker.load().with_dynamic(&all, &own)));
+        let next = Arc::new(broker_files::shared(image, &self.broker()).with_dynamic(&all, &own));
+        self.broker.swap(Arc::clone(&next)).layer(Layer::Static) != next.layer(Layer::Static)
     }
 }

@@ -11,24 +11,6 @@ use super::findings::Diagnosis;
 use crate::topics::{PartitionDescription, TopicDescription};
 use crate::{conditions, some_of};
 
-const ALLOW_EVERYONE: &str = "allow.everyone.if.no.acl.found";
-const AUTHORIZER: &str = "authorizer.class.name";
-/// Settings that must be equal on all brokers. Otherwise clients are treated differently after a change of leader.
-const SAME_EVERYWHERE: [&str; 13] = [
-    ALLOW_EVERYONE,
-    AUTHORIZER,
-    "auto.create.topics.enable",
-    "default.replication.factor",
-    "log.cleanup.policy",
-    "log.retention.bytes",
-    "log.retention.hours",
-    "log.retention.ms",
-    "message.max.bytes",
-    "min.insync.replicas",
-    "num.partitions",
-    "offsets.retention.minutes",
-    "unclean.leader.election.enable",
-];
 /// A cluster with at least this many brokers should survive the loss of one.
 const REDUNDANT: usize = 3;
 /// How often in an hour one broker must find another one dead for a finding. Restarts explain fewer cases.
@@ -248,44 +230,10 @@ fn racks(found: &Examination, out: &mut Diagnosis) {
 }
 
 fn differences(found: &Examination, out: &mut Diagnosis) {
-    // The broker that gets a request for a topic judges it by its own budgets.
-    let names = found.broker_settings.values().take(1).flatten().map(|it| it.name.as_str());
-    let budgets =
-        names.filter(|it| *it == "milena.budget.partitions" || it.starts_with("milena.budget.topic."));
-    let is_known_to_all =
-        |name: &&str| found.broker_settings.values().all(|it| value_of(Some(it), name).is_some());
-    for name in SAME_EVERYWHERE.into_iter().chain(budgets.filter(is_known_to_all)) {
-        let mut values = BTreeMap::<_, Vec<String>>::new();
-        let has_authorizer = |entries| value_of(Some(entries), AUTHORIZER).is_some_and(|it| !it.is_empty());
-        for (id, entries) in
-            found.broker_settings.iter().filter(|it| name != ALLOW_EVERYONE || has_authorizer(it.1))
-        {
-            let value =
-                value_of(Some(entries), name).filter(|it| !it.is_empty() || !name.starts_with("milena."));
-            values.entry(value).or_default().push(id.to_string());
-        }
-        // The advice never turns a protection off, even if most brokers lack it.
-        let protects = |value: Option<&str>| match name {
-            AUTHORIZER => value.is_some_and(|it| !it.is_empty()),
-            ALLOW_EVERYONE => value != Some("true"),
-            _ => false,
-        };
-        let best = values.iter().max_by_key(|(value, ids)| (protects(**value), ids.len()));
-        let Some((usual, _)) = best.filter(|_| values.len() > 1) else {
-            continue;
-        };
-        let each: Vec<_> = values
-            .iter()
-            .map(|(value, ids)| format!("{} on {}", value.unwrap_or("unset"), some_of(ids)))
-            .collect();
-        let fix =
-            usual.map_or(format!("remove {name}"), |usual| format!("{name}={usual}")) + " on every broker";
-        out.add(
-            Settings,
-            "different-settings",
-            format!("{name} differs between brokers: {}", each.join("; ")),
-            &fix,
-        );
+    for (problem, fix) in
+        conditions::different_settings(found.hosts.values().map(|it| &it.report)).into_values()
+    {
+        out.add(Settings, "different-settings", problem, &fix);
     }
 }
 

@@ -200,6 +200,13 @@ fn storage(id: i32, report: &StorageReport, out: &mut Diagnosis) {
         let fix = "look at the findings about network and disks, and at milena cluster events";
         out.add(super::findings::Area::Cluster, "stalled", stall.problem, fix);
     }
+    if let Some(partitions) = milena_reports::words::listed(&report.progress.late_transactions) {
+        let problem = format!(
+            "an open transaction has outlasted its time, and stops read_committed consumers in {partitions}"
+        );
+        let fix = "milena txn find-hanging --longer-than 0, and abort what it shows";
+        out.add(super::findings::Area::Cluster, "late-transaction", problem, fix);
+    }
     for (dir, lengths) in report.standstills_ms.iter().filter(|(_, it)| it.len() > 1) {
         let (count, seconds) = (lengths.len(), lengths.iter().sum::<u64>() / 1000);
         let problem =
@@ -296,10 +303,15 @@ fn listeners(id: i32, host: &HostReport, max_connections: Option<u64>, out: &mut
         let fix = "milena.peer.secret=SECRET, the same on every node; restart one after the other";
         out.add(Network, "node-port-open", problem, fix);
     }
-    for listener in host.lacking_listeners.keys() {
-        let fix =
-            "finish its removal from the other brokers, if that has begun; otherwise add it to this one";
-        out.add(Network, "lacking-listener", conditions::lacking_listener(id, listener), fix);
+    for it in &host.listener_faults {
+        let (check, fix) = match it.shares_address {
+            true => ("shared-address", "give each broker an address of its own in advertised.listeners"),
+            false => (
+                "lacking-listener",
+                "finish its removal from the other brokers, if that has begun; otherwise add it to this one",
+            ),
+        };
+        out.add(Network, check, it.problem.clone(), fix);
     }
     for (listener, why) in &host.refused_certificates {
         let problem =

@@ -86,6 +86,7 @@ fn each_fault_has_its_finding_and_no_other() {
         ("disk-space", |it| host(it).dirs[0].free_bytes = Some(9)),
         ("disk-space", |it| host(it).dirs[0].level = 1),
         ("stray-logs", |it| host(it).dirs[0].stray_bytes = vec![5]),
+        ("late-transaction", |it| host(it).storage.progress.late_transactions = vec!["t-0".to_owned()]),
         ("unwritable", |it| {
             it.hosts.get_mut(&2).unwrap().report.storage.write_faults.push(Default::default())
         }),
@@ -104,7 +105,7 @@ fn each_fault_has_its_finding_and_no_other() {
         ("certificate", |it| host(it).certificate_seconds = [("SSL".to_owned(), -1)].into()),
         ("", |it| host(it).certificate_seconds = [("SSL".to_owned(), 14 * 86_400)].into()),
         ("refused-certificate", |it| host(it).refused_certificates = [Default::default()].into()),
-        ("lacking-listener", |it| host(it).lacking_listeners = [Default::default()].into()),
+        ("lacking-listener", |it| host(it).listener_faults = [Default::default()].into()),
         ("advertised-address", |it| it.misadvertised = [(1, String::new())].into()),
         ("fenced-broker", |it| it.members.brokers[2].fenced = true),
         ("no-controller", |it| it.quorum.as_mut().unwrap().leader = None),
@@ -117,7 +118,7 @@ fn each_fault_has_its_finding_and_no_other() {
         ("unclean-election", |it| {
             _ = it.topic_settings.insert("t".into(), setting("unclean.leader.election.enable", "true"))
         }),
-        ("different-settings", |it| _ = it.broker_settings.insert(1, setting("num.partitions", "2"))),
+        ("different-settings", |it| host(it).different_settings = [Default::default()].into()),
         ("", |it| racks(it, "abb")),
         ("one-rack", |it| racks(it, "aab")),
         ("missing-rack", |it| racks(it, "ab")),

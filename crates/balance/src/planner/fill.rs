@@ -32,10 +32,9 @@ impl Planner<'_> {
         let mut filling = Vec::new();
         for (at, broker) in self.layout.brokers.iter().enumerate() {
             let is_full = broker.disk_use(broker.peak_bytes) > broker.soft_limit;
-            let lacking = self.image.lacking_listeners(broker.now.id);
             match broker.now.state {
-                BrokerState::Filling if let Some((name, _)) = lacking.iter().find(|it| it.1) => {
-                    self.plan.waiting.push(Wait::LacksListener(broker.now.id, (*name).to_owned()));
+                BrokerState::Filling if let Some(fault) = &self.listener_faults[at] => {
+                    self.plan.waiting.push(Wait::Listener(fault.clone()));
                 }
                 BrokerState::Filling if is_full => self.plan.waiting.push(Wait::TooFullToFill(broker.now.id)),
                 BrokerState::Filling => filling.push(at),

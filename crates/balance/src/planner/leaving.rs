@@ -99,9 +99,8 @@ impl Planner<'_> {
                 continue;
             }
             // A listener that only few brokers have may be for their tools, and ends with a broker that leaves.
-            let is_unusual = || self.image.lacking_listeners(broker.now.id).iter().all(|it| !it.1);
             if !(self.keeps_clients(partition, from, to)
-                || layout.brokers[from].now.state.is_leaving() && is_unusual())
+                || layout.brokers[from].now.state.is_leaving() && self.listener_faults[to].is_none())
             {
                 obstacle = obstacle.max(Obstacle::Listener);
                 continue;

@@ -8,7 +8,7 @@ mod racks;
 mod running;
 
 use milena_metadata::decide::moves::MoveStep;
-use milena_metadata::{BrokerId, Image, MoveCause};
+use milena_metadata::{BrokerId, Image, ListenerFault, ListenerFaultKind, MoveCause};
 
 use crate::layout::{BrokerState, Layout, PlannedBroker, PlannedPartition};
 use crate::{History, Move, Plan, Policy, Wait};
@@ -40,6 +40,8 @@ struct Planner<'a> {
     policy: &'a Policy,
     is_forecast: bool,
     layout: Layout<'a>,
+    /// For each broker, the first fault that shuts the clients of others out.
+    listener_faults: Vec<Option<ListenerFault>>,
     /// Sizes of the copies that each broker fetches.
     fetched: Vec<Vec<f64>>,
     /// Sizes of the copies that each broker sends.
@@ -53,7 +55,19 @@ impl<'a> Planner<'a> {
         let plan =
             Plan { brokers: layout.brokers.iter().map(|it| it.now.clone()).collect(), ..Plan::default() };
         let none = vec![Vec::new(); layout.brokers.len()];
-        Self { image, history, policy, is_forecast: false, layout, fetched: none.clone(), sent: none, plan }
+        let fault = |id| image.listener_faults(id).into_iter().find(ListenerFault::shuts_clients_out);
+        let listener_faults = layout.brokers.iter().map(|it| fault(it.now.id)).collect();
+        Self {
+            image,
+            history,
+            policy,
+            is_forecast: false,
+            layout,
+            listener_faults,
+            fetched: none.clone(),
+            sent: none,
+            plan,
+        }
     }
 
     fn run(mut self) -> Plan {
@@ -143,7 +157,11 @@ impl<'a> Planner<'a> {
         let id = |at: usize| self.layout.brokers[at].now.id;
         partition.record.leader.is_none_or(|leader| {
             let passes_leadership = id(from) == leader || partition.replicas.first() == Some(&from);
-            !passes_leadership || self.image.keeps_listeners(leader, id(to))
+            let shares_address = matches!(
+                self.listener_faults[to],
+                Some(ListenerFault { kind: ListenerFaultKind::SharedAddress { .. }, .. })
+            );
+            !passes_leadership || (!shares_address && self.image.keeps_listeners(leader, id(to)))
         })
     }
 

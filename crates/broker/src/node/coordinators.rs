@@ -18,6 +18,7 @@ use milena_peer::transactions::Transactional;
 use milena_quorum::Proposer;
 use milena_replica_manager::partitions::Partitions;
 use milena_server_common::access::Access;
+use milena_server_common::settings::Settings;
 use milena_server_common::task;
 use tokio::runtime::Handle;
 use tokio::task::JoinSet;
@@ -49,7 +50,7 @@ pub(crate) struct Work {
     committed: Committed,
     raft: Proposer<Applied>,
     state: CoordinationState,
-    settings: milena_group::Settings,
+    settings: Arc<Settings>,
     catalogs: Catalogs,
     calls: Calls,
     proposed: Queue,
@@ -129,7 +130,7 @@ impl Coordinators {
             committed: quorum.committed.clone(),
             raft: raft.clone(),
             state: state.clone(),
-            settings: group_settings(config),
+            settings: Arc::clone(settings),
             catalogs: Catalogs::new(Arc::clone(view), Arc::clone(settings), Arc::clone(access)),
             calls,
             proposed,
@@ -163,12 +164,14 @@ impl Work {
             groups::remove_orphans(self.groups, self.controller, self.committed, stop()),
         ));
         tasks.spawn(task::critical("offsets topic", self.offsets_topic.run(stop())));
+        let assignors = assignors(&self.settings.broker());
+        let settings = move || group_settings(&self.settings.broker(), assignors.clone());
         for serving in [
             task::critical("transaction proposer", transactions::run(self.proposed, raft.clone(), stop())),
             task::critical("transaction coordinator", self.terms.run(stop())),
             task::critical(
                 "group coordinator",
-                groups::run(self.calls, raft, state.groups, self.settings, self.catalogs, stop()),
+                groups::run(self.calls, raft, state.groups, settings, self.catalogs, stop()),
             ),
         ] {
             tasks.spawn(milena_scheduler::scheduled(serving));
@@ -176,12 +179,12 @@ impl Work {
     }
 }
 
-fn group_settings(config: &BrokerConfig) -> milena_group::Settings {
+fn group_settings(config: &BrokerConfig, consumer_assignors: Vec<Assignor>) -> milena_group::Settings {
     let policy = config.group_consumer_migration_policy().to_ascii_lowercase();
     let allows = |way| policy == way || policy == "bidirectional";
     milena_group::Settings {
         migration: Migration { upgrades: allows("upgrade"), downgrades: allows("downgrade") },
-        consumer_assignors: assignors(config),
+        consumer_assignors,
         max_consumer_group_size: config.group_consumer_max_size().max(0) as usize,
         max_streams_group_size: config.group_streams_max_size().max(0) as usize,
         max_share_group_size: config.group_share_max_size().max(0) as usize,

@@ -9,7 +9,9 @@ use milena_config::BrokerConfig;
 use milena_controller::levels;
 use milena_log::MetaProperties;
 use milena_metadata::decide::brokers::{self, Kept, Registration};
-use milena_metadata::decide::{directories, downtime, longest_log, lost_ends, placement, protection};
+use milena_metadata::decide::{
+    broker_files, directories, downtime, longest_log, lost_ends, placement, protection,
+};
 use milena_metadata::{BrokerEpoch, BrokerId, Endpoint, Image, Refusal, Topic};
 use milena_quorum::GroupHandle;
 use milena_replica_manager::data_dirs::DataDirs;
@@ -221,8 +223,7 @@ impl<'a> BrokerRegistration<'a> {
                 return Err(Refusal::DuplicateRegistration);
             }
             // The registration elects leaders, and unclean elections may have been switched off at run time.
-            let config = self
-                .config
+            let config = broker_files::shared(image, self.config)
                 .with_dynamic(&image.overrides(&milena_metadata::Resource::ALL_BROKERS), &Default::default());
             let mut registration = brokers::register(image, &config, &self.request(image, fenced))?;
             longest_log::compare_after_crash(image, self.id(), &mut registration);
@@ -238,6 +239,7 @@ impl<'a> BrokerRegistration<'a> {
             if is_alone && !registration.records.is_empty() {
                 downtime::skip_epochs(image, clock::unix_ms(), &mut registration);
             }
+            registration.records.extend(broker_files::note(image, self.config, self.id(), self.incarnation));
             registration.records.extend(protection::keep_retention(image, self.config, self.id()));
             let is_cordoned =
                 self.data_dirs.of_partitions().iter().all(|it| it.is_among(self.config.cordoned_log_dirs()));

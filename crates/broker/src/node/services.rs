@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use milena_cluster::{AppliedEverywhere, Cluster};
 use milena_listeners::peer::node_port::listeners_ask_for_protection;
+use milena_listeners::peer::node_port::must_be_closed;
 use milena_listeners::sockets::Bound;
 use milena_listeners::tokens::Tokens;
 use milena_mirror_manager::MirrorManager;
@@ -20,17 +21,25 @@ use milena_share_manager::{PartitionService, Shares};
 use milena_tier_manager::{Downloads, TierManager};
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
+use tracing::warn;
 
 use crate::node::coordinators::Coordinators;
 use crate::node::load_samples;
 use crate::node::member::Member;
 
-/// The authorizer.
+/// The authorizer. Warns if the listeners encrypt and the port for other nodes does not.
 pub(crate) fn access(member: &Member, bound: &[Bound]) -> Result<Arc<Access>, AccessError> {
     let tokens = tokens(bound);
     let token_listeners = tokens.iter().map(|it| (it.listener().to_owned(), it.reads_groups())).collect();
     let prefixes = tokens.iter().filter_map(|it| it.user_prefix()).map(str::to_owned);
     let access = Access::new(&member.config, Arc::clone(&member.view))?.with_token_listeners(token_listeners);
+    let is_open = member.peering.as_ref().is_some_and(|it| !it.join_service.security.has_credentials());
+    if is_open && !must_be_closed(&member.config) && bound.iter().any(|it| it.tls.is_some()) {
+        warn!(
+            "connections of clients are encrypted, but those between nodes are not, and any node may join; set \
+             milena.peer.secret to the same text on every node"
+        );
+    }
     Ok(Arc::new(access.with_token_prefixes(prefixes.collect())))
 }
 

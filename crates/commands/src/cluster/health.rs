@@ -85,5 +85,10 @@ fn tables(health: &Health) -> Vec<Table> {
             table.row([count.to_string(), super::balance::size(bytes as i64)]);
             table
         });
-    [summary].into_iter().chain((!is_empty).then_some(partitions)).chain(deleted).collect()
+    let different = (!health.different_settings.is_empty()).then(|| {
+        let mut table = Table::new([("SETTINGS-THAT-DIFFER", Align::Left)]);
+        table.row([health.different_settings.join(",")]);
+        table
+    });
+    [summary].into_iter().chain((!is_empty).then_some(partitions)).chain(different).chain(deleted).collect()
 }

@@ -74,20 +74,21 @@ impl ExplainArgs {
         for entry in acls::find(client, FilterFields::ALL).await? {
             entries.insert(entry);
         }
-        if settings.allows_without_entries {
-            let answers = reports::ask::<HostReport>(client, &live_brokers(client), &ReportQuery::Host).await;
-            if let Some(name) = answers.into_values().flatten().find_map(|it| it.first_user) {
-                entries.set_first_user(&Principal::user(&name));
-            }
+        let answers = reports::ask::<HostReport>(client, &live_brokers(client), &ReportQuery::Host).await;
+        if let Some(name) = answers.values().flatten().find_map(|it| it.first_user.as_ref()) {
+            entries.set_first_user(&Principal::user(name));
         }
         let host = self.host.unwrap_or(IpAddr::V4(Ipv4Addr::UNSPECIFIED));
         let rule = authorizer.decide(&entries, &LoggedIn { principal, host }, operation, kind, name);
         let mut reason = reason(rule);
-        if matches!(rule, Rule::MatchingAcl(acl) if acl.principal.is_group()) {
-            let answers = reports::ask::<HostReport>(client, &live_brokers(client), &ReportQuery::Host).await;
-            if let Some(why) = answers.into_values().flatten().find_map(|it| it.tokens.ignores_groups) {
-                reason = format!("{reason}, but {why}");
-            }
+        let is_of_group = matches!(rule, Rule::MatchingAcl(acl) if acl.principal.is_group());
+        if let Some(why) = answers
+            .values()
+            .flatten()
+            .find_map(|it| it.tokens.ignores_groups.as_ref())
+            .filter(|_| is_of_group)
+        {
+            reason = format!("{reason}, but {why}");
         }
         Ok(Explained { allowed: rule.allows(), reason })
     }

@@ -34,20 +34,20 @@ settings! { BrokerConfig part 8 CLIENTS:
     /// all other topics share it.
     budget_bytes: "milena.budget.bytes", List = "", Any, ClusterWide, Now;
     /// Partitions that the topics of a prefix may have together, as `PREFIX:NUMBER,...`.
-    budget_partitions: "milena.budget.partitions", List = "", Any, ClusterWide, Now;
+    budget_partitions: "milena.budget.partitions", List = "", Any, ClusterWide, Now, Compared;
     /// A regular expression that the whole name of a new topic must match.
-    budget_topic_names: "milena.budget.topic.names", Text = "", Any, ClusterWide, Now;
+    budget_topic_names: "milena.budget.topic.names", Text = "", Any, ClusterWide, Now, Compared;
     /// Most partitions of one topic, as `PREFIX:NUMBER,...`.
-    budget_topic_partitions: "milena.budget.topic.max.partitions", List = "", Any, ClusterWide, Now;
+    budget_topic_partitions: "milena.budget.topic.max.partitions", List = "", Any, ClusterWide, Now, Compared;
     /// Fewest replicas of a new topic, as `PREFIX:NUMBER,...`.
-    budget_min_replicas: "milena.budget.topic.min.replicas", List = "", Any, ClusterWide, Now;
+    budget_min_replicas: "milena.budget.topic.min.replicas", List = "", Any, ClusterWide, Now, Compared;
     /// Most replicas of a new topic, as `PREFIX:NUMBER,...`.
-    budget_max_replicas: "milena.budget.topic.max.replicas", List = "", Any, ClusterWide, Now;
+    budget_max_replicas: "milena.budget.topic.max.replicas", List = "", Any, ClusterWide, Now, Compared;
     /// Lowest `min.insync.replicas` that a topic may get, as `PREFIX:NUMBER,...`.
-    budget_min_insync_replicas: "milena.budget.topic.min.insync.replicas", List = "", Any, ClusterWide, Now;
+    budget_min_insync_replicas: "milena.budget.topic.min.insync.replicas", List = "", Any, ClusterWide, Now, Compared;
     /// Longest `retention.ms` that a topic may get, as `PREFIX:TIME,...`. Topics that are only compacted are exempt,
     /// and so are the repartition topics of Kafka Streams.
-    budget_retention: "milena.budget.topic.max.retention.ms", List = "", Any, ClusterWide, Now;
+    budget_retention: "milena.budget.topic.max.retention.ms", List = "", Any, ClusterWide, Now, Compared;
     /// The budgets that log an excess and refuse nothing, such as `bytes,connections`; `*` for all.
     budget_log_only: "milena.budget.log.only", List = "", Any, ClusterWide, Now;
     /// Classes that report metrics.

@@ -13,7 +13,7 @@ settings! { BrokerConfig part 4 GROUPS:
     offsets_topic_compression_codec: "offsets.topic.compression.codec", Int = 0, Any, ReadOnly,
         Accepted("offsets lie in the quorum's state");
     /// How long offsets of a group without members are kept.
-    offsets_retention_minutes: "offsets.retention.minutes", Int = 10_080, AtLeast(1), ReadOnly, Now;
+    offsets_retention_minutes: "offsets.retention.minutes", Int = 10_080, AtLeast(1), ReadOnly, Now, Shared;
     /// How often expired offsets are looked for.
     offsets_retention_check_interval_ms: "offsets.retention.check.interval.ms", Long = 600_000, AtLeast(1), ReadOnly, Now;
     /// Longest a commit waits for its replication.
@@ -22,15 +22,15 @@ settings! { BrokerConfig part 4 GROUPS:
     offsets_load_buffer_size: "offsets.load.buffer.size", Int = 5_242_880, AtLeast(1), ReadOnly,
         Accepted("a coordinator's state is always loaded");
     /// Longest text that may accompany a committed offset.
-    offset_metadata_max_bytes: "offset.metadata.max.bytes", Int = 4096, AtLeast(0), ReadOnly, Now;
+    offset_metadata_max_bytes: "offset.metadata.max.bytes", Int = 4096, AtLeast(0), ReadOnly, Now, Shared;
     /// Shortest session time-out a classic member may ask for.
-    group_min_session_timeout_ms: "group.min.session.timeout.ms", Int = 6000, AtLeast(0), ReadOnly, Now;
+    group_min_session_timeout_ms: "group.min.session.timeout.ms", Int = 6000, AtLeast(0), ReadOnly, Now, Shared;
     /// Longest session time-out a classic member may ask for.
-    group_max_session_timeout_ms: "group.max.session.timeout.ms", Int = 1_800_000, AtLeast(0), ReadOnly, Now;
+    group_max_session_timeout_ms: "group.max.session.timeout.ms", Int = 1_800_000, AtLeast(0), ReadOnly, Now, Shared;
     /// How long the first rebalance of a group waits for more members.
-    group_initial_rebalance_delay_ms: "group.initial.rebalance.delay.ms", Int = 0, AtLeast(0), ReadOnly, Now;
+    group_initial_rebalance_delay_ms: "group.initial.rebalance.delay.ms", Int = 0, AtLeast(0), ReadOnly, Now, Shared;
     /// Members of one classic group.
-    group_max_size: "group.max.size", Int = 2147483647, AtLeast(1), ReadOnly, Now;
+    group_max_size: "group.max.size", Int = 2147483647, AtLeast(1), ReadOnly, Now, Shared;
     /// Threads of the group coordinator.
     group_coordinator_threads: "group.coordinator.threads", Int = 4, AtLeast(1), ReadOnly,
         Accepted("groups are one replicated state machine");
@@ -39,39 +39,39 @@ settings! { BrokerConfig part 4 GROUPS:
         Accepted("writes that arrive during a flush share the next one");
     /// Group protocols that are served; only leaving out `consumer` or `streams` has an effect.
     group_coordinator_rebalance_protocols: "group.coordinator.rebalance.protocols", List = "classic,consumer,streams",
-        Members(&["classic", "consumer", "share", "streams"]), ReadOnly, Now;
+        Members(&["classic", "consumer", "share", "streams"]), ReadOnly, Now, Shared;
     /// Session time-out of consumer groups (new protocol).
-    group_consumer_session_timeout_ms: "group.consumer.session.timeout.ms", Int = 45_000, AtLeast(1), ReadOnly, Now;
+    group_consumer_session_timeout_ms: "group.consumer.session.timeout.ms", Int = 45_000, AtLeast(1), ReadOnly, Now, Shared;
     /// Smallest session time-out of a consumer group.
     group_consumer_min_session_timeout_ms: "group.consumer.min.session.timeout.ms", Int = 45_000, AtLeast(1), ReadOnly, Now;
     /// Largest session time-out of a consumer group.
     group_consumer_max_session_timeout_ms: "group.consumer.max.session.timeout.ms", Int = 60_000, AtLeast(1), ReadOnly, Now;
     /// Longest heartbeat interval of consumer groups (new protocol); unless it is set, a shorter one is used at low load.
-    group_consumer_heartbeat_interval_ms: "group.consumer.heartbeat.interval.ms", Int = 5000, AtLeast(1), ReadOnly, Now;
+    group_consumer_heartbeat_interval_ms: "group.consumer.heartbeat.interval.ms", Int = 5000, AtLeast(1), ReadOnly, Now, Shared;
     /// Smallest heartbeat interval of a consumer group.
     group_consumer_min_heartbeat_interval_ms: "group.consumer.min.heartbeat.interval.ms", Int = 5000, AtLeast(1), ReadOnly, Now;
     /// Largest heartbeat interval of a consumer group.
     group_consumer_max_heartbeat_interval_ms: "group.consumer.max.heartbeat.interval.ms", Int = 15_000, AtLeast(1), ReadOnly, Now;
     /// Members of one consumer group (new protocol).
-    group_consumer_max_size: "group.consumer.max.size", Int = 2147483647, AtLeast(1), ReadOnly, Now;
+    group_consumer_max_size: "group.consumer.max.size", Int = 2147483647, AtLeast(1), ReadOnly, Now, Shared;
     /// Assignors offered to consumer groups (new protocol); the first is the default.
-    group_consumer_assignors: "group.consumer.assignors", List = "uniform,range", Any, ReadOnly, Now;
+    group_consumer_assignors: "group.consumer.assignors", List = "uniform,range", Any, ReadOnly, Now, Compared;
     /// The directions in which a group with members may change between the classic and the new protocol.
     group_consumer_migration_policy: "group.consumer.migration.policy", Text = "bidirectional",
-        OneOfAnyCase(&["disabled", "downgrade", "upgrade", "bidirectional"]), ReadOnly, Now;
+        OneOfAnyCase(&["disabled", "downgrade", "upgrade", "bidirectional"]), ReadOnly, Now, Shared;
     /// How often regular expressions of subscriptions are matched again.
     group_consumer_regex_refresh_interval_ms: "group.consumer.regex.refresh.interval.ms", Int = 600_000, AtLeast(10_000), ReadOnly,
         Accepted("regular expressions are matched again whenever topics or ACLs change");
     /// Session time-out of share groups.
-    group_share_session_timeout_ms: "group.share.session.timeout.ms", Int = 45_000, AtLeast(1), ReadOnly, Now;
+    group_share_session_timeout_ms: "group.share.session.timeout.ms", Int = 45_000, AtLeast(1), ReadOnly, Now, Shared;
     /// Longest heartbeat interval of share groups; unless it is set, a shorter one is used at low load.
     group_share_heartbeat_interval_ms: "group.share.heartbeat.interval.ms", Int = 5000, AtLeast(1), ReadOnly, Now;
     /// Members of one share group.
-    group_share_max_size: "group.share.max.size", Int = 200, Between(1, 1000), ReadOnly, Now;
+    group_share_max_size: "group.share.max.size", Int = 200, Between(1, 1000), ReadOnly, Now, Shared;
     /// How often a record of a share group is delivered before it is given up.
-    group_share_delivery_count_limit: "group.share.delivery.count.limit", Int = 5, Between(2, 10), ReadOnly, Now;
+    group_share_delivery_count_limit: "group.share.delivery.count.limit", Int = 5, Between(2, 10), ReadOnly, Now, Shared;
     /// How long a share consumer holds a record before it is offered again.
-    group_share_record_lock_duration_ms: "group.share.record.lock.duration.ms", Int = 30_000, Between(1000, 60_000), ReadOnly, Now;
+    group_share_record_lock_duration_ms: "group.share.record.lock.duration.ms", Int = 30_000, Between(1000, 60_000), ReadOnly, Now, Shared;
     /// Offsets of one partition that a share group works on at a time, from its first unfinished record on.
     group_share_partition_max_record_locks: "group.share.partition.max.record.locks", Int = 2000, Between(100, 10_000), ReadOnly, Now;
     /// Share sessions kept at the same time.
@@ -97,11 +97,11 @@ settings! { BrokerConfig part 4 GROUPS:
     /// Longest an acknowledgement of a share consumer waits to be stored.
     share_coordinator_write_timeout_ms: "share.coordinator.write.timeout.ms", Int = 5000, AtLeast(1), ReadOnly, Now;
     /// Session time-out of streams groups.
-    group_streams_session_timeout_ms: "group.streams.session.timeout.ms", Int = 45_000, AtLeast(1), ReadOnly, Now;
+    group_streams_session_timeout_ms: "group.streams.session.timeout.ms", Int = 45_000, AtLeast(1), ReadOnly, Now, Shared;
     /// Heartbeat interval of streams groups.
     group_streams_heartbeat_interval_ms: "group.streams.heartbeat.interval.ms", Int = 5000, AtLeast(1), ReadOnly, Now;
     /// Standby replicas of each stateful task of a streams group.
-    group_streams_num_standby_replicas: "group.streams.num.standby.replicas", Int = 0, AtLeast(0), ReadOnly, Now;
+    group_streams_num_standby_replicas: "group.streams.num.standby.replicas", Int = 0, AtLeast(0), ReadOnly, Now, Shared;
     /// How long the first rebalance of a streams group waits for more members.
     group_streams_initial_rebalance_delay_ms: "group.streams.initial.rebalance.delay.ms", Int = 3000, AtLeast(0), ReadOnly, Now;
     /// Shortest time between two assignments of a consumer group.
@@ -157,7 +157,7 @@ settings! { BrokerConfig part 4 GROUPS:
     /// Assignors of share groups.
     group_share_assignors: "group.share.assignors", List = "simple", Any, ReadOnly, Accepted("`simple` is the only assignor");
     /// Members of one streams group.
-    group_streams_max_size: "group.streams.max.size", Int = 2147483647, AtLeast(1), ReadOnly, Now;
+    group_streams_max_size: "group.streams.max.size", Int = 2147483647, AtLeast(1), ReadOnly, Now, Shared;
     /// Largest number of standby replicas that a streams group may be given.
     group_streams_max_standby_replicas: "group.streams.max.standby.replicas", Int = 2, AtLeast(0), ReadOnly, Now;
     /// Assignors of streams groups.
@@ -197,7 +197,7 @@ settings! { BrokerConfig part 4 GROUPS:
     /// How often Kafka clears its list of waiting share fetches.
     share_fetch_purgatory_purge_interval_requests: "share.fetch.purgatory.purge.interval.requests", Int = 1000, Any, ReadOnly, Accepted("waiting requests leave their lists at once");
     /// The name of a share group's dead letter queue must begin with this.
-    dead_letter_queue_prefix: "errors.deadletterqueue.topic.name.prefix", Text = "dlq.", Any, ClusterWide, Now;
+    dead_letter_queue_prefix: "errors.deadletterqueue.topic.name.prefix", Text = "dlq.", Any, ClusterWide, Now, Shared;
     /// Whether a dead letter queue that does not exist is created for its first record.
-    dead_letter_queue_auto_create: "errors.deadletterqueue.auto.create.topics.enable", Boolean = false, Any, ClusterWide, Now;
+    dead_letter_queue_auto_create: "errors.deadletterqueue.auto.create.topics.enable", Boolean = false, Any, ClusterWide, Now, Shared;
 }

@@ -80,9 +80,9 @@ settings! { BrokerConfig part 0 IDENTITY:
     background_threads: "background.threads", Int = 10, AtLeast(1), ClusterWide,
         Accepted("disk work has its own small pool");
     /// Whether topics may be deleted.
-    delete_topic_enable: "delete.topic.enable", Boolean = true, Any, ReadOnly, Now;
+    delete_topic_enable: "delete.topic.enable", Boolean = true, Any, ReadOnly, Now, Shared;
     /// Whether a topic that a client asks for is created (the client must allow it too).
-    auto_create_topics_enable: "auto.create.topics.enable", Boolean = true, Any, ReadOnly, Now;
+    auto_create_topics_enable: "auto.create.topics.enable", Boolean = true, Any, ReadOnly, Now, Shared;
     /// Class that may refuse new topics.
     create_topic_policy_class_name: "create.topic.policy.class.name", Class = null, Any, ReadOnly,
         Refused("no Java classes are loaded, so the policy would not be enforced");

@@ -10,19 +10,19 @@ settings! { BrokerConfig part 2 LOGS:
     /// Data directories that take no new partitions, unless all are named; `*` names all.
     cordoned_log_dirs: "cordoned.log.dirs", List = "", Any, PerBroker, Now;
     /// Partitions of a topic created without a number.
-    num_partitions: "num.partitions", Int = 1, AtLeast(1), ReadOnly, Now;
+    num_partitions: "num.partitions", Int = 1, AtLeast(1), ReadOnly, Now, Shared;
     /// Replicas of a topic created without a number. Unless this is set, a cluster of three or more brokers uses 3.
-    default_replication_factor: "default.replication.factor", Int = 1, AtLeast(1), ReadOnly, Now;
+    default_replication_factor: "default.replication.factor", Int = 1, AtLeast(1), ReadOnly, Now, Shared;
     /// Fewest in-sync replicas that must hold a batch before `acks=all` succeeds. Unless this is set, a topic with
     /// three or more replicas has 2.
-    min_insync_replicas: "min.insync.replicas", Int = 1, AtLeast(1), ClusterWide, Now;
+    min_insync_replicas: "min.insync.replicas", Int = 1, AtLeast(1), ClusterWide, Now, Shared;
     /// Largest batch accepted, as sent, counting the 12 bytes before its length.
-    message_max_bytes: "message.max.bytes", Int = 1_048_588, AtLeast(0), ClusterWide, Now;
+    message_max_bytes: "message.max.bytes", Int = 1_048_588, AtLeast(0), ClusterWide, Now, Shared;
     /// Largest record accepted in a compressed batch, after decompression.
-    max_decompressed_message_bytes: "max.decompressed.message.bytes", Int = 2_147_483_639, Between(1, 2_147_483_639), ClusterWide, Now;
+    max_decompressed_message_bytes: "max.decompressed.message.bytes", Int = 2_147_483_639, Between(1, 2_147_483_639), ClusterWide, Now, Shared;
     /// Codec of batches at rest; `producer` keeps what the client sent.
     compression_type: "compression.type", Text = "producer",
-        OneOf(&["uncompressed", "zstd", "lz4", "snappy", "gzip", "producer"]), ClusterWide, Now;
+        OneOf(&["uncompressed", "zstd", "lz4", "snappy", "gzip", "producer"]), ClusterWide, Now, Shared;
     /// Level when the broker recompresses with gzip; -1 is the codec's own default.
     compression_gzip_level: "compression.gzip.level", Int = "-1", GzipLevel, ClusterWide, Now;
     /// Level when the broker recompresses with lz4.
@@ -31,37 +31,37 @@ settings! { BrokerConfig part 2 LOGS:
     /// Level when the broker recompresses with zstd.
     compression_zstd_level: "compression.zstd.level", Int = 3, Between(-131_072, 22), ClusterWide, Now;
     /// Size at which a segment is closed.
-    log_segment_bytes: "log.segment.bytes", Int = 1_073_741_824, AtLeast(1_048_576), ClusterWide, Now;
+    log_segment_bytes: "log.segment.bytes", Int = 1_073_741_824, AtLeast(1_048_576), ClusterWide, Now, Shared;
     /// Age at which a segment is closed; wins over the hours.
-    log_roll_ms: "log.roll.ms", MaybeLong = null, AtLeast(1), ClusterWide, Now;
+    log_roll_ms: "log.roll.ms", MaybeLong = null, AtLeast(1), ClusterWide, Now, Shared;
     /// Age in hours at which a segment is closed.
-    log_roll_hours: "log.roll.hours", Int = 168, AtLeast(1), ReadOnly, Now;
+    log_roll_hours: "log.roll.hours", Int = 168, AtLeast(1), ReadOnly, Now, Shared;
     /// Longest random delay taken off the age at which a segment is closed; wins over the hours.
     log_roll_jitter_ms: "log.roll.jitter.ms", MaybeLong = null, AtLeast(0), ClusterWide, Now;
     /// Longest random delay, in hours, taken off the age at which a segment is closed.
     log_roll_jitter_hours: "log.roll.jitter.hours", Int = 0, AtLeast(0), ReadOnly, Now;
     /// Time after which segments are deleted, -1 for never; wins over minutes and hours.
-    log_retention_ms: "log.retention.ms", MaybeLong = null, AtLeast(-1), ClusterWide, Now;
+    log_retention_ms: "log.retention.ms", MaybeLong = null, AtLeast(-1), ClusterWide, Now, Shared;
     /// Time in minutes after which segments are deleted, -1 for never; wins over the hours.
-    log_retention_minutes: "log.retention.minutes", MaybeInt = null, AtLeast(-1), ReadOnly, Now;
+    log_retention_minutes: "log.retention.minutes", MaybeInt = null, AtLeast(-1), ReadOnly, Now, Shared;
     /// Time in hours after which segments are deleted, -1 for never.
-    log_retention_hours: "log.retention.hours", Int = 168, AtLeast(-1), ReadOnly, Now;
+    log_retention_hours: "log.retention.hours", Int = 168, AtLeast(-1), ReadOnly, Now, Shared;
     /// Bytes kept per partition; negative means no limit.
-    log_retention_bytes: "log.retention.bytes", Long = "-1", Any, ClusterWide, Now;
+    log_retention_bytes: "log.retention.bytes", Long = "-1", Any, ClusterWide, Now, Shared;
     /// How often retention is applied.
     log_retention_check_interval_ms: "log.retention.check.interval.ms", Long = 300_000, AtLeast(1), ReadOnly, Now;
     /// What happens to old data, for topics without a setting of their own: `delete`, `compact`, both, or nothing.
-    log_cleanup_policy: "log.cleanup.policy", List = "delete", Members(&["compact", "delete"]), ClusterWide, Now;
+    log_cleanup_policy: "log.cleanup.policy", List = "delete", Members(&["compact", "delete"]), ClusterWide, Now, Shared;
     /// Largest size of a segment's offset index.
     log_index_size_max_bytes: "log.index.size.max.bytes", Int = 10_485_760, AtLeast(4), ClusterWide, Now;
     /// Bytes of data between two entries of the offset index.
     log_index_interval_bytes: "log.index.interval.bytes", Int = 4096, AtLeast(0), ClusterWide, Now;
     /// Topics that do not say otherwise acknowledge and serve records before they are on disk, as in Apache Kafka.
-    write_caching: "milena.write.caching", Boolean = false, Any, ClusterWide, Now;
+    write_caching: "milena.write.caching", Boolean = false, Any, ClusterWide, Now, Shared;
     /// With `milena.write.caching`: force data to disk after this many records.
-    log_flush_interval_messages: "log.flush.interval.messages", Long = 9223372036854775807, AtLeast(1), ClusterWide, Now;
+    log_flush_interval_messages: "log.flush.interval.messages", Long = 9223372036854775807, AtLeast(1), ClusterWide, Now, Shared;
     /// With `milena.write.caching`: force data to disk when it has been unflushed for this long.
-    log_flush_interval_ms: "log.flush.interval.ms", MaybeLong = null, AtLeast(0), ClusterWide, Now;
+    log_flush_interval_ms: "log.flush.interval.ms", MaybeLong = null, AtLeast(0), ClusterWide, Now, Shared;
     /// How often Kafka looks for logs to flush; stands in for `log.flush.interval.ms`.
     log_flush_scheduler_interval_ms: "log.flush.scheduler.interval.ms", Long = 9223372036854775807, AtLeast(0), ReadOnly, Now;
     /// How often recovery points are written down.
@@ -74,11 +74,11 @@ settings! { BrokerConfig part 2 LOGS:
     log_preallocate: "log.preallocate", Boolean = false, Any, ClusterWide, Now;
     /// Whether the producer or the broker sets a record's timestamp, for topics without a setting of their own.
     log_message_timestamp_type: "log.message.timestamp.type", Text = "CreateTime",
-        OneOf(&["CreateTime", "LogAppendTime"]), ClusterWide, Now;
+        OneOf(&["CreateTime", "LogAppendTime"]), ClusterWide, Now, Shared;
     /// How far behind the broker's clock a record's timestamp may lie.
-    log_message_timestamp_before_max_ms: "log.message.timestamp.before.max.ms", Long = 9223372036854775807, AtLeast(0), ClusterWide, Now;
+    log_message_timestamp_before_max_ms: "log.message.timestamp.before.max.ms", Long = 9223372036854775807, AtLeast(0), ClusterWide, Now, Shared;
     /// How far ahead of the broker's clock a record's timestamp may lie.
-    log_message_timestamp_after_max_ms: "log.message.timestamp.after.max.ms", Long = 3_600_000, AtLeast(0), ClusterWide, Now;
+    log_message_timestamp_after_max_ms: "log.message.timestamp.after.max.ms", Long = 3_600_000, AtLeast(0), ClusterWide, Now, Shared;
     /// How long background work waits after the start.
     log_initial_task_delay_ms: "log.initial.task.delay.ms", Long = 30_000, AtLeast(0), ReadOnly, Now;
     /// How long a broker may take to report a failed directory before it stops.
@@ -87,7 +87,7 @@ settings! { BrokerConfig part 2 LOGS:
     num_recovery_threads_per_data_dir: "num.recovery.threads.per.data.dir", Int = 2, AtLeast(1), ClusterWide,
         Accepted("logs are opened by four threads per core");
     /// Run the log cleaner, without which compacted topics grow for ever.
-    log_cleaner_enable: "log.cleaner.enable", Boolean = true, Any, ReadOnly, Now;
+    log_cleaner_enable: "log.cleaner.enable", Boolean = true, Any, ReadOnly, Now, Compared;
     /// Threads of the log cleaner.
     log_cleaner_threads: "log.cleaner.threads", Int = 1, AtLeast(0), ClusterWide,
         Now;
@@ -104,11 +104,11 @@ settings! { BrokerConfig part 2 LOGS:
     /// How long the cleaner sleeps when nothing is to be cleaned.
     log_cleaner_backoff_ms: "log.cleaner.backoff.ms", Long = 15_000, AtLeast(0), ClusterWide, Now;
     /// How long a tombstone stays readable after compaction first saw it.
-    log_cleaner_delete_retention_ms: "log.cleaner.delete.retention.ms", Long = 86_400_000, AtLeast(0), ClusterWide, Now;
+    log_cleaner_delete_retention_ms: "log.cleaner.delete.retention.ms", Long = 86_400_000, AtLeast(0), ClusterWide, Now, Shared;
     /// Shortest time a record stays uncompacted.
-    log_cleaner_min_compaction_lag_ms: "log.cleaner.min.compaction.lag.ms", Long = 0, AtLeast(0), ClusterWide, Now;
+    log_cleaner_min_compaction_lag_ms: "log.cleaner.min.compaction.lag.ms", Long = 0, AtLeast(0), ClusterWide, Now, Shared;
     /// Longest time a record stays uncompacted.
-    log_cleaner_max_compaction_lag_ms: "log.cleaner.max.compaction.lag.ms", Long = 9223372036854775807, AtLeast(1), ClusterWide, Now;
+    log_cleaner_max_compaction_lag_ms: "log.cleaner.max.compaction.lag.ms", Long = 9223372036854775807, AtLeast(1), ClusterWide, Now, Shared;
     /// Share of a log that must be uncompacted before the cleaner takes it up.
     log_cleaner_min_cleanable_ratio: "log.cleaner.min.cleanable.ratio", Double = 0.5, Ratio(0.0, 1.0), ClusterWide, Now;
 }

@@ -30,9 +30,9 @@ settings! { BrokerConfig part 9 MILENA:
     /// DeleteRecords have room; a sixteenth of the volume at most. It is made again when there is room. 0 for none.
     disk_ballast_bytes: "milena.disk.ballast.bytes", Long = 67_108_864, AtLeast(0), ReadOnly, Now;
     /// How long a deleted topic, a deleted group and a reset of offsets can be undone. With 0 they are final at once.
-    undo_ms: "milena.undo.ms", Long = 86_400_000, AtLeast(0), ClusterWide, Now;
+    undo_ms: "milena.undo.ms", Long = 86_400_000, AtLeast(0), ClusterWide, Now, Shared;
     /// Most deleted topics that are kept, with ten times as many partitions in all. The oldest are erased first.
-    undo_max_topics: "milena.undo.max.topics", Int = 1_000, AtLeast(1), ClusterWide, Now;
+    undo_max_topics: "milena.undo.max.topics", Int = 1_000, AtLeast(1), ClusterWide, Now, Shared;
     /// Longest time for which a node keeps serving after SIGTERM, while a quorum or the `min.insync.replicas` of a
     /// partition needs it. A second signal ends the wait. 0: the node stops at once.
     stop_wait_ms: "milena.stop.wait.ms", Long = 0, AtLeast(0), ReadOnly, Now;
@@ -61,7 +61,7 @@ settings! { BrokerConfig part 9 MILENA:
     import_absent_brokers: "milena.import.absent.brokers", List = "", BrokerIds, ReadOnly, Now;
     /// Whether the controller moves replicas and leaderships: to new brokers, and away from brokers that are drained,
     /// dead, short of disk space or much busier than others. Turn it off if another program balances the cluster.
-    balance_enable: "milena.balance.enable", Boolean = true, Any, ClusterWide, Now;
+    balance_enable: "milena.balance.enable", Boolean = true, Any, ClusterWide, Now, Shared;
     /// The balancer starts no move before this time, in milliseconds since 1970. `milena cluster balance pause` sets it.
     balance_paused_until_ms: "milena.balance.paused.until.ms", Long = 0, AtLeast(0), ClusterWide, Now;
     /// Ids of the brokers that the balancer empties. `milena cluster drain` adds one. Only a value that is set at run
@@ -79,7 +79,7 @@ settings! { BrokerConfig part 9 MILENA:
     /// too full before it is relieved.
     balance_settle_ms: "milena.balance.settle.ms", Long = 120_000, AtLeast(0), ClusterWide, Now;
     /// How long a broker must be fenced before its replicas are created anew on other brokers.
-    balance_dead_after_ms: "milena.balance.dead.after.ms", Long = 900_000, AtLeast(0), ClusterWide, Now;
+    balance_dead_after_ms: "milena.balance.dead.after.ms", Long = 900_000, AtLeast(0), ClusterWide, Now, Shared;
     /// How long a broker must lead a quarter more traffic than the average before it gives leaderships away.
     balance_traffic_after_ms: "milena.balance.traffic.after.ms", Long = 1_800_000, AtLeast(0), ClusterWide, Now;
     /// Percentage of its disk space above which a broker gives replicas away, until it is 10 points below.
@@ -162,7 +162,7 @@ settings! { BrokerConfig part 9 MILENA:
     /// `milena.upgrade.finalize.after.ms`, `manual` leaves it to `milena cluster upgrade finalize`. Until then the
     /// earlier release can be started again. Set it on every node. With `manual`, a node does not start below the floor
     /// of levels.
-    upgrade_finalize: "milena.upgrade.finalize", Text = "auto", OneOf(&["auto", "manual"]), ReadOnly, Now;
+    upgrade_finalize: "milena.upgrade.finalize", Text = "auto", OneOf(&["auto", "manual"]), ReadOnly, Now, Shared;
     /// For how long every node must have run the later release, all brokers unfenced, before the level is raised.
     upgrade_finalize_after_ms: "milena.upgrade.finalize.after.ms", Long = 259_200_000, AtLeast(0), ReadOnly, Now;
 }

@@ -18,7 +18,7 @@ settings! { BrokerConfig part 11 REGISTRY:
     /// Origins of the web pages that may use the registry, or `*`.
     registry_origins: "milena.registry.origins", List = "", Any, ReadOnly, Now;
     /// The level of compatibility where no config names one.
-    registry_compatibility: "milena.registry.compatibility", Text = "BACKWARD", OneOfAnyCase(LEVELS), ReadOnly, Now;
+    registry_compatibility: "milena.registry.compatibility", Text = "BACKWARD", OneOfAnyCase(LEVELS), ReadOnly, Now, Compared;
     /// Whether clients may change modes.
     registry_mode_mutability: "milena.registry.mode.mutability", Boolean = true, Any, ReadOnly, Now;
     /// Largest schema, with its metadata and rules.

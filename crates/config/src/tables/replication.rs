@@ -29,11 +29,11 @@ settings! { BrokerConfig part 3 REPLICATION:
     replica_selector_class: "replica.selector.class", MaybeText = null, Any, ReadOnly, Now;
     /// When no in-sync replica is left, elect one that may lack records. The partition becomes available and may lose
     /// data.
-    unclean_leader_election_enable: "unclean.leader.election.enable", Boolean = false, Any, ClusterWide, Now;
+    unclean_leader_election_enable: "unclean.leader.election.enable", Boolean = false, Any, ClusterWide, Now, Shared;
     /// How often partitions without leader are looked through for an unclean election.
     unclean_leader_election_interval_ms: "unclean.leader.election.interval.ms", Long = 300_000, AtLeast(1), ReadOnly, Later;
     /// Give leadership back to preferred replicas.
-    auto_leader_rebalance_enable: "auto.leader.rebalance.enable", Boolean = true, Any, ReadOnly, Now;
+    auto_leader_rebalance_enable: "auto.leader.rebalance.enable", Boolean = true, Any, ReadOnly, Now, Shared;
     /// How often leadership is looked through for imbalance; more often while this is Kafka's default.
     leader_imbalance_check_interval_seconds: "leader.imbalance.check.interval.seconds", Long = 300, AtLeast(1), ReadOnly, Now;
     /// Percentage of leaderships away from the preferred replica that is tolerated per broker.

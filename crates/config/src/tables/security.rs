@@ -65,11 +65,11 @@ settings! { BrokerConfig part 6 SECURITY:
         "org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder", Any, PerBroker,
         Accepted("no Java classes are loaded");
     /// Authorizer; `org.apache.kafka.metadata.authorizer.StandardAuthorizer` or none.
-    authorizer_class_name: "authorizer.class.name", Text = "", Any, ReadOnly, Now;
+    authorizer_class_name: "authorizer.class.name", Text = "", Any, ReadOnly, Now, Compared;
     /// Principals that may do everything, separated by semicolons.
-    super_users: "super.users", Text = "", Any, ReadOnly, Now;
+    super_users: "super.users", Text = "", Any, ReadOnly, Now, Compared;
     /// Allow access to a resource for which no ACL exists.
-    allow_everyone_if_no_acl_found: "allow.everyone.if.no.acl.found", Boolean = false, Any, ReadOnly, Now;
+    allow_everyone_if_no_acl_found: "allow.everyone.if.no.acl.found", Boolean = false, Any, ReadOnly, Now, Compared;
     /// Secret that delegation tokens are signed with.
     delegation_token_secret_key: "delegation.token.secret.key", Password = null, Any, ReadOnly, Now;
     /// Longest life of a delegation token.

@@ -7,9 +7,9 @@ settings! { BrokerConfig part 10 TIER:
     /// `file:///PATH`. Every broker needs the same.
     tier_store: "milena.tier.store", MaybeText = null, Any, ReadOnly, Now;
     /// New topics get `remote.storage.enable=true` if their other settings allow it.
-    tier_default: "milena.tier.default", Boolean = false, Any, ReadOnly, Now;
+    tier_default: "milena.tier.default", Boolean = false, Any, ReadOnly, Now, Compared;
     /// Back up all topics that do not say otherwise.
-    tier_backup: "milena.tier.backup", Boolean = false, Any, ReadOnly, Now;
+    tier_backup: "milena.tier.backup", Boolean = false, Any, ReadOnly, Now, Compared;
     /// How often topics, settings, ACLs and the offsets of groups are backed up, if they have changed.
     tier_backup_interval_ms: "milena.tier.backup.interval.ms", Long = 60_000, AtLeast(100), ClusterWide, Now;
     /// Back up the salted passwords of users too. Every reader of the store can then try to guess them.

@@ -15,9 +15,9 @@ settings! { BrokerConfig part 5 TRANSACTIONS:
     transaction_state_log_load_buffer_size: "transaction.state.log.load.buffer.size", Int = 5_242_880, AtLeast(1), ReadOnly,
         Accepted("a coordinator's state is always loaded");
     /// Longest transaction time-out a producer may ask for.
-    transaction_max_timeout_ms: "transaction.max.timeout.ms", Int = 900_000, AtLeast(1), ReadOnly, Now;
+    transaction_max_timeout_ms: "transaction.max.timeout.ms", Int = 900_000, AtLeast(1), ReadOnly, Now, Shared;
     /// How long an idle transactional id is remembered.
-    transactional_id_expiration_ms: "transactional.id.expiration.ms", Int = 604_800_000, AtLeast(1), ReadOnly, Now;
+    transactional_id_expiration_ms: "transactional.id.expiration.ms", Int = 604_800_000, AtLeast(1), ReadOnly, Now, Shared;
     /// How often transactions past their time-out are aborted.
     transaction_abort_timed_out_transaction_cleanup_interval_ms: "transaction.abort.timed.out.transaction.cleanup.interval.ms", Int = 10_000, AtLeast(1), ReadOnly, Now;
     /// How often forgotten transactional ids are looked for.
@@ -27,7 +27,7 @@ settings! { BrokerConfig part 5 TRANSACTIONS:
     /// Let an outside coordinator decide transactions.
     transaction_two_phase_commit_enable: "transaction.two.phase.commit.enable", Boolean = false, Any, ReadOnly, Later;
     /// How long an idle producer id is remembered, with the sequence numbers that make retries safe.
-    producer_id_expiration_ms: "producer.id.expiration.ms", Int = 86_400_000, AtLeast(1), ClusterWide, Now;
+    producer_id_expiration_ms: "producer.id.expiration.ms", Int = 86_400_000, AtLeast(1), ClusterWide, Now, Shared;
     /// How often forgotten producer ids are looked for.
     producer_id_expiration_check_interval_ms: "producer.id.expiration.check.interval.ms", Int = 600_000, AtLeast(1), ReadOnly, Now;
     /// Pause before a partition's leader adds it again to a transaction whose producer still ends its last one. The coordinator answers as soon as that is over, so the pause is rarely taken.

@@ -120,7 +120,7 @@ mod tests {
             calls,
             raft.clone(),
             groups,
-            Settings::default(),
+            Settings::default,
             groups::Catalogs::empty(),
             stop.clone(),
         ));

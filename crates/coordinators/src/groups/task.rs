@@ -57,7 +57,7 @@ type Proposal = Pin<Box<dyn Future<Output = Event> + Send>>;
 struct Task {
     raft: Proposer<Applied>,
     groups: Arc<RwLock<Groups>>,
-    settings: Settings,
+    settings: Box<dyn Fn() -> Settings + Send>,
     catalogs: Catalogs,
     coordinator: Arc<SharedCoordinator>,
     /// Consecutive checks that found no quorum.
@@ -78,7 +78,7 @@ pub async fn run(
     Calls { mut queue, coordinator }: Calls,
     raft: Proposer<Applied>,
     groups: Arc<RwLock<Groups>>,
-    settings: Settings,
+    settings: impl Fn() -> Settings + Send + 'static,
     catalogs: Catalogs,
     shutdown: CancellationToken,
 ) {
@@ -88,7 +88,7 @@ pub async fn run(
     let mut task = Task {
         raft,
         groups,
-        settings,
+        settings: Box::new(settings),
         catalogs,
         coordinator,
         failed_checks: 0,
@@ -218,7 +218,7 @@ impl Task {
             let (mut shared, now) = (self.coordinator.lock(), self.coordinator.now());
             let groups = self.groups.read().unwrap().clone();
             info!(term, groups = groups.group_count(), event = "quorum", "coordinating consumer groups");
-            let coordinator = Coordinator::new(term, now, &groups, self.settings.clone());
+            let coordinator = Coordinator::new(term, now, &groups, (self.settings)());
             if coordinator.doubts_clock() {
                 warn!(
                     "this broker's clock is more than a day ahead of the newest committed offset; offsets do not \
@@ -231,6 +231,9 @@ impl Task {
     }
 
     fn pass_catalog(&mut self) {
+        if let Some(coordinator) = &mut *self.coordinator.lock() {
+            coordinator.configure((self.settings)());
+        }
         let catalog = self.catalogs.current();
         self.step(Event::CatalogChanged(catalog));
         for name in self.catalogs.restored() {

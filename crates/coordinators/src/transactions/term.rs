@@ -144,9 +144,9 @@ impl TermTasks {
     async fn expire(&self) {
         let settings = self.settings.broker().clone();
         let mut ticks = ticks(settings.transaction_remove_expired_transaction_cleanup_interval_ms());
-        let retention_ms = i64::from(settings.transactional_id_expiration_ms());
         loop {
             ticks.tick().await;
+            let retention_ms = i64::from(self.settings.broker().transactional_id_expiration_ms());
             let mut after: Option<String> = None;
             loop {
                 let now_ms = clock::unix_ms_for_ages();

@@ -53,6 +53,11 @@ impl Coordinator {
         Self { term, live, epochs, commits: CommitQueue::default(), expiry }
     }
 
+    /// Uses these settings from the next event on.
+    pub fn configure(&mut self, settings: Settings) {
+        self.term.settings = settings;
+    }
+
     /// Handles one event, and then the timers that are due at `now`. Appends the effects to `effects`, in order.
     ///
     /// `now` never goes back, and `groups` is at least as new as the latest [`Event::Committed`].

@@ -836,6 +836,9 @@ pub struct NewPartitions {
     pub first: i32,
     #[prost(int32, tag = "4")]
     pub count: i32,
+    /// The topic is new, and the cluster still keeps a deleted one of its name.
+    #[prost(bool, tag = "5")]
+    pub follows_deleted: bool,
 }
 /// Removes the offsets of a group that has only starts.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -109,6 +109,9 @@ impl Step<'_> {
                     .push(Effect::Report(group.clone(), GroupChange::TopicCreatedAgain(topic.to_owned())));
             }
         }
+        for new in &mut added.topics {
+            new.follows_deleted |= earlier.iter().any(|(_, name)| new.topic == *name);
+        }
         let topics = if is_last { std::mem::take(&mut added.topics) } else { added.topics.clone() };
         added.is_proposing = true;
         let command = stored::AddPartitions { topics, groups, is_last };
@@ -131,6 +134,7 @@ impl Step<'_> {
                 topic: it.name.to_owned(),
                 first,
                 count: it.partitions,
+                follows_deleted: false,
             })
         });
         added.topics = new.take(TOPICS_PER_ROUND).collect();
@@ -184,14 +188,14 @@ impl Groups {
                 // They expire with the group's other offsets.
                 let others = entry.offsets.get(&new.id()).into_iter().flat_map(|it| it.partitions.values());
                 let time_ms = others.map(|it| it.commit_time_ms).max().unwrap_or(entry.membership.time_ms());
-                let is_again = entry.has_namesake(new);
+                let (has_namesake, keeps_positions) = (entry.has_namesake(new), entry.may_keep_positions());
+                let is_stale = keeps_positions && (has_namesake || new.follows_deleted);
                 // Some members keep their positions when they join again. A refused commit makes them fetch their offsets.
-                let replaced = entry
-                    .stale_topic(std::slice::from_ref(new))
-                    .map(|_| stored::ReplacedPositions { index, last: -1, ..Default::default() });
+                let replaced =
+                    is_stale.then(|| stored::ReplacedPositions { index, last: -1, ..Default::default() });
                 for partition in new.first..new.count {
                     // A removed member may commit its former position like a tool.
-                    if is_again && entry.committed(new.id(), partition).is_none() {
+                    if (has_namesake || is_stale) && entry.committed(new.id(), partition).is_none() {
                         let lost = stored::LostPositions {
                             index,
                             had_members: true,
@@ -254,14 +258,17 @@ impl StoredGroup {
         new.first == 0 && self.offsets.iter().any(|(id, it)| it.name == new.topic && *id != new.id())
     }
 
-    /// A new topic in which members may go on at their positions in an earlier one. Kafka Streams ends without its
-    /// input, and the members of a classic group that is not stable are about to fetch their offsets.
+    /// Whether members may go on at their positions in a deleted topic. Kafka Streams ends without its input.
+    fn may_keep_positions(&self) -> bool {
+        matches!(self.membership.group_type(), GroupType::Classic | GroupType::Consumer)
+            && !self.membership.is_empty()
+    }
+
+    /// A new topic for which the members must be removed. Those of a classic group that is not stable join again anyway.
     fn stale_topic<'a>(&self, topics: &'a [NewPartitions]) -> Option<&'a str> {
-        let keep_positions = match self.membership.group_type() {
-            GroupType::Classic => self.membership.state() == GroupState::Stable,
-            GroupType::Consumer => !self.membership.is_empty(),
-            GroupType::Share | GroupType::Streams => false,
-        };
+        let is_joining = self.membership.group_type() == GroupType::Classic
+            && self.membership.state() != GroupState::Stable;
+        let keep_positions = self.may_keep_positions() && !is_joining;
         let mut new = topics.iter().filter(|it| keep_positions && it.count > 0 && self.has_namesake(it));
         new.find(|it| self.offsets.iter().any(|(id, old)| old.name == it.topic && self.reads(*id, &old.name)))
             .map(|it| &*it.topic)

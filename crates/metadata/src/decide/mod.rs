@@ -5,6 +5,7 @@
 //! image ([`Decision::preview`]) before the next.
 
 pub mod acls;
+pub mod broker_files;
 pub mod broker_lists;
 pub mod brokers;
 pub mod budgets;

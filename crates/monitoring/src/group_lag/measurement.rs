@@ -7,7 +7,7 @@ use milena_group::{GroupView, Groups};
 use milena_metadata::BrokerId;
 use milena_records::Offset;
 use milena_replica::TimeRead;
-use milena_replica_manager::listings::{ClientKey, Listing};
+use milena_replica_manager::listings::ClientKey;
 use milena_replica_manager::partitions::Partitions;
 use milena_replica_manager::replica::Replica;
 use milena_server_common::clock;
@@ -15,7 +15,7 @@ use milena_wire::Uuid;
 use tracing::warn;
 
 use super::PartitionLag;
-use super::missed::{Missed, Sighting};
+use super::missed::{Course, Missed};
 use super::selection::{Candidate, Usage};
 
 /// Most partitions in one event.
@@ -107,16 +107,16 @@ impl<'a> Measurement<'a> {
         lags.collect()
     }
 
-    /// Tells `missed` of the groups whose offsets are below a log start, or were at `first` or `between`. Call it after
+    /// Tells `missed` of the groups whose offsets are below a log start, or were at `first` or `at_refusals`. Call it after
     /// [`Self::lags`].
     pub(super) fn count_missed(
         &mut self,
-        (first, between, groups): (&Groups, &[Groups], &Groups),
+        (first, at_refusals, groups): (&Groups, &[Groups], &Groups),
         missed: &mut Missed,
     ) {
         let (partitions, now_ms) = (self.partitions, clock::monotonic_ms());
-        // Whether a refused offset was no group's position.
-        let mut unexplained = BTreeMap::new();
+        // By partition: whether a client has listed an offset after a refusal, and whether a refused offset was no position.
+        let (mut has_resets, mut unexplained) = (BTreeMap::new(), BTreeMap::new());
         for group in groups.views() {
             let (mut told, mut clients) = (Vec::new(), None);
             let have_changed = || first.revision(group.id()) != groups.revision(group.id());
@@ -125,32 +125,28 @@ impl<'a> Measurement<'a> {
                 let Some(led) = self.led(id, index, committed).filter(|it| it.log_start > 0) else {
                     continue;
                 };
-                let earlier = |then: &Groups| then.position(group.id(), topic, index).filter(|it| *it >= 0);
-                let before = match earlier(first) {
-                    before if before == Some(committed) || committed < led.log_start => before,
-                    before => between.iter().filter_map(earlier).rfind(|it| *it < led.log_start).or(before),
-                };
-                let before = before.unwrap_or(committed);
-                if before.min(committed) >= led.log_start {
-                    continue;
-                }
-                let (place, log_start) = ((Arc::from(group.id()), id, index), led.log_start);
+                let of_all = || partitions.listings.of((id, index), None);
+                let has_reset = *has_resets
+                    .entry((id, index))
+                    .or_insert_with(|| of_all().iter().any(|it| it.refused.is_some()));
+                let between = if has_reset { at_refusals } else { &[] };
+                let earlier =
+                    [first].into_iter().chain(between).filter_map(|it| it.position(group.id(), topic, index));
+                let (log_start, has_members) = (led.log_start, group.members() > 0);
+                let Some(course) = Course::new(earlier, committed, log_start, has_members) else { continue };
+                let place = (Arc::from(group.id()), id, index);
                 // A member may have jumped and left again.
                 let clients: &BTreeSet<_> = clients.get_or_insert_with(|| {
-                    let then = between.iter().filter_map(|it| it.view(group.id()));
+                    let then = at_refusals.iter().filter_map(|it| it.view(group.id()));
                     let all = then.chain([group]).flat_map(GroupView::clients);
                     all.filter_map(|(id, host)| ClientKey::of_member(id, host)).collect()
                 });
-                let (has_members, was_behind) = (group.members() > 0, missed.follows(&place));
-                let highest = if committed < log_start { i64::MAX } else { committed };
-                let is_reset = |it: &Listing| {
-                    it.refused.is_some_and(|at| (before.min(committed)..log_start).contains(&at))
-                };
+                let was_behind = missed.follows(&place);
                 let mut listings = Vec::from_iter(
                     clients.iter().flat_map(|it| partitions.listings.of((id, index), Some(*it))),
                 );
                 // Sarama finds that its offset is gone without a fetch.
-                listings.retain(|it| is_reset(it) || (was_behind && it.refused.is_none()));
+                listings.retain(|it| it.refused.map_or(was_behind, |at| course.has_passed(at)));
                 // The client is not known, as for a consumer that assigns its partitions. That may have read on since its commit.
                 if listings.is_empty() && (have_changed() || (!has_members && committed >= log_start)) {
                     let mut is_unexplained = |at: i64| {
@@ -163,30 +159,20 @@ impl<'a> Measurement<'a> {
                         })
                     };
                     let assigns = !groups.subscribes(group.id());
-                    listings = partitions.listings.of((id, index), None);
-                    listings.retain(|it| {
-                        it.refused == Some(before.min(committed))
-                            || (assigns && is_reset(it) && it.refused.is_some_and(&mut is_unexplained))
-                    });
+                    let mut is_own = |at| {
+                        course.has_stood_at(at) || (assigns && course.has_passed(at) && is_unexplained(at))
+                    };
+                    listings = of_all();
+                    listings.retain(|it| it.refused.is_some_and(&mut is_own));
                 }
-                listings.retain(|it| it.is_fetched && (log_start..=highest).contains(&it.offset));
-                // A client that has also asked for the end fetches from there when it has read up to it.
-                let is_first = |it: &&Listing| {
-                    listings.iter().all(|other| other.port != it.port || other.offset >= it.offset)
-                };
-                let began = listings.iter().filter(is_first).map(|it| it.offset).max();
-                // A group that never commits is far beyond its start.
-                if began.is_some() || was_behind || (committed < log_start && group.has_commits()) {
-                    let range = missed.see(
-                        place,
-                        Sighting { before, committed, log_start, has_members, began },
-                        now_ms,
-                    );
-                    told.extend(
-                        range.map(|it| {
-                            format!("{}-{index} from {} to {}", led.replica.topic, it.start, it.end)
-                        }),
-                    );
+                for seen in course.sightings(&listings) {
+                    // A group that never commits is far beyond its start.
+                    if seen.began.is_some() || was_behind || (committed < log_start && group.has_commits()) {
+                        let (range, name) = (missed.see(place.clone(), seen, now_ms), &led.replica.topic);
+                        told.extend(
+                            range.map(|it| format!("{name}-{index} from {} to {}", it.start, it.end)),
+                        );
+                    }
                 }
             }
             for some in told.chunks(PARTITIONS_PER_EVENT) {

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 
+use milena_replica_manager::listings::Listing;
 use milena_wire::Uuid;
 
 /// For how long after its last loss a group is a finding.
@@ -23,6 +24,72 @@ pub(super) struct Sighting {
     pub(super) has_members: bool,
     /// The highest offset at which one of its consumers has begun lately.
     pub(super) began: Option<i64>,
+}
+
+/// The offsets that a group has had in a partition since the last measurement, of which one is below the log start.
+#[derive(Debug)]
+pub(super) struct Course {
+    /// The oldest comes first, and the present one last.
+    offsets: Vec<i64>,
+    log_start: i64,
+    has_members: bool,
+}
+
+impl Course {
+    pub(super) fn new(
+        earlier: impl Iterator<Item = i64> + Clone,
+        committed: i64,
+        log_start: i64,
+        has_members: bool,
+    ) -> Option<Self> {
+        // Some clients commit -1 for "no offset".
+        let offsets = earlier.filter(|it| *it >= 0).chain([committed]);
+        let is_overtaken = offsets.clone().any(|it| it < log_start);
+        is_overtaken.then(|| Self { offsets: offsets.collect(), log_start, has_members })
+    }
+
+    /// Whether the offset is deleted, and the group's consumers may have fetched from there.
+    pub(super) fn has_passed(&self, offset: i64) -> bool {
+        offset < self.log_start && self.offsets.iter().any(|it| *it <= offset)
+    }
+
+    pub(super) fn has_stood_at(&self, offset: i64) -> bool {
+        offset < self.log_start && self.offsets.contains(&offset)
+    }
+
+    /// One sighting for each jump that a later commit has covered, and then one of the present. `listings` are those of
+    /// the group's consumers.
+    pub(super) fn sightings(&self, listings: &[Listing]) -> Vec<Sighting> {
+        let Self { ref offsets, log_start, has_members } = *self;
+        let (first, committed) = (offsets[0], offsets[offsets.len() - 1]);
+        let last_below = |limit: i64| offsets.iter().copied().rfind(|it| *it < limit);
+        let latest = last_below(log_start).unwrap_or(committed);
+        let highest = if committed < log_start { i64::MAX } else { committed };
+        let is_start = |it: &&Listing| {
+            it.is_fetched && (it.refused.map_or(log_start, |at| at + 1)..=highest).contains(&it.offset)
+        };
+        // A client that has also asked for the end fetches from there when it has read up to it.
+        let is_first = |it: &&Listing| {
+            let mut lower = listings.iter().filter(is_start).filter(|other| other.offset < it.offset);
+            !lower.any(|other| other.port == it.port && (it.refused.is_none() || it.refused == other.refused))
+        };
+        let mut jumps = BTreeMap::from([(latest, None)]);
+        for it in listings.iter().filter(is_start).filter(is_first) {
+            let covered = it.refused.filter(|_| it.offset <= latest).and_then(|at| last_below(at + 1));
+            let began = jumps.entry(covered.unwrap_or(latest)).or_default();
+            *began = Some(it.offset).max(*began);
+        }
+        let sighting = |(from, began): (i64, Option<i64>)| match began {
+            Some(to) if from != latest => {
+                Sighting { before: from, committed: to, log_start: to, has_members, began }
+            }
+            _ if committed < log_start => {
+                Sighting { before: first, committed, log_start, has_members, began }
+            }
+            _ => Sighting { before: from, committed, log_start, has_members, began },
+        };
+        jumps.into_iter().map(sighting).collect()
+    }
 }
 
 /// See the module.
@@ -55,16 +122,13 @@ impl Missed {
     /// Takes a sighting with an offset below the log start. Returns all that the group has missed there, if that is worth
     /// an event: at first, when it has doubled, and when the group goes on.
     pub(super) fn see(&mut self, place: Place, seen: Sighting, now_ms: i64) -> Option<Range<i64>> {
-        let (known, is_overtaken) = (self.behind.get(&place).copied(), seen.committed < seen.log_start);
+        let (known, is_overtaken) = (self.behind.remove(&place), seen.committed < seen.log_start);
         let from = if is_overtaken { seen.committed } else { seen.before };
         let mut behind = known.filter(|it| from <= it.counted_to).unwrap_or(Behind::at(from));
         let stands_still = known.is_some() && seen.before == seen.committed;
-        let to = match seen.began {
-            Some(began) => began.max(seen.log_start),
-            // A member may have read on, and be about to commit.
-            None if is_overtaken && (stands_still || !seen.has_members) => seen.log_start,
-            None => behind.counted_to,
-        };
+        // A member may have read on, and be about to commit.
+        let is_passed = is_overtaken && (stands_still || !seen.has_members);
+        let to = seen.began.max(is_passed.then_some(seen.log_start)).unwrap_or(behind.counted_to);
         let has_missed = to > behind.first;
         if to > behind.counted_to || (has_missed && is_overtaken) {
             let total = self.totals.entry(Arc::clone(&place.0)).or_default();
@@ -146,6 +210,32 @@ mod tests {
         // Between two measurements.
         assert_eq!(run(true, None, &[(75, 50, Some(70))]), (vec![(10, 70)], 60));
         assert_eq!(run(true, None, &[(75, 50, Some(50))]), (vec![(10, 50)], 40));
+    }
+
+    #[test]
+    fn each_jump_between_two_measurements_is_told() {
+        let listed = |&(refused, offset)| Listing {
+            is_fetched: true,
+            refused: Some(refused),
+            ..Listing::new(offset, 0, "", 1)
+        };
+        for (earlier, committed, jumps, want) in [
+            (&[10, 10, 120][..], 200, &[(10, 100), (120, 200)][..], &[(10, 100), (120, 200)][..]),
+            // It has not committed between the jumps, or after the second.
+            (&[10, 10, 10], 200, &[(10, 100), (120, 200)], &[(10, 200)]),
+            (&[10, 10, 120], 120, &[(10, 100), (120, 200)], &[(10, 100), (120, 200)]),
+            // It has gone on at the log start, and has listed the end too.
+            (&[10], 200, &[(10, 150), (10, 200)], &[(10, 150)]),
+            // It has read the records that were deleted after its jump.
+            (&[10], 200, &[(10, 100)], &[(10, 100)]),
+            (&[10, 120], 200, &[], &[]),
+        ] {
+            let course = Course::new(earlier.iter().copied(), committed, 150, true).unwrap();
+            let (mut missed, listings) = (Missed::default(), Vec::from_iter(jumps.iter().map(listed)));
+            let seen = course.sightings(&listings).into_iter();
+            let told = seen.filter_map(|it| missed.see((Arc::from("g"), Uuid::ZERO, 0), it, 0));
+            assert_eq!(Vec::from_iter(told.map(|it| (it.start, it.end))), want, "{earlier:?} {jumps:?}");
+        }
     }
 
     #[test]

@@ -9,6 +9,7 @@ use hyper::header::{CONTENT_TYPE, HeaderValue, WWW_AUTHENTICATE};
 use hyper::{Method, Response, StatusCode, Uri};
 use milena_http::{HttpPages, HttpPeer, HttpRequest, HttpResponse};
 use milena_reports::EventFilter;
+use milena_server_common::task;
 
 use super::exposition::{self, Scrape};
 use super::probe::Probed;
@@ -30,18 +31,19 @@ impl HttpPages for NodePages {
             let (address, headers) = (peer.address, request.headers());
             let is_local = milena_http::is_local(&request) && !is_from_proxy(address, headers);
             let viewer = Viewer { address, is_local, headers };
-            answer(&*self.node, &self.viewers, &viewer, request.method(), request.uri()).await
+            answer(&self.node, &self.viewers, &viewer, request.method(), request.uri()).await
         })
     }
 }
 
 pub(super) async fn answer(
-    node: &dyn Probed,
+    shared: &Arc<dyn Probed>,
     viewers: &Viewers,
     viewer: &Viewer<'_>,
     method: &Method,
     uri: &Uri,
 ) -> HttpResponse {
+    let node = &**shared;
     if method != Method::GET && method != Method::HEAD {
         return text(StatusCode::METHOD_NOT_ALLOWED, "only GET\n");
     }
@@ -67,7 +69,11 @@ pub(super) async fn answer(
         }
         "/metrics" => match viewers.check(viewer, node).await {
             Ok(()) => {
-                let page = node.metrics(Scrape::parse(uri.query().unwrap_or_default()));
+                // A disk that has just stopped holds this thread, and not the probes.
+                let (node, scrape) = (Arc::clone(shared), Scrape::parse(uri.query().unwrap_or_default()));
+                let Some(page) = task::blocking(move || node.metrics(scrape)).await else {
+                    return text(StatusCode::SERVICE_UNAVAILABLE, "the node stops\n");
+                };
                 let mut response = text(StatusCode::OK, page);
                 response
                     .headers_mut()

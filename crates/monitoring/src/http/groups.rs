@@ -18,7 +18,8 @@ type OfSum = fn(&LagSum) -> f64;
 
 pub(super) fn render(page: &mut Page, monitor: &BrokerMonitor) {
     let services = &monitor.services;
-    let (report, image) = (monitor.group_lags.newest(), services.cluster.view.image());
+    let Some(report) = monitor.group_lags.newest() else { return };
+    let image = services.cluster.view.image();
     let cluster = image.cluster_id().unwrap_or_default();
     let highest = &report.partitions[..report.partitions.len().min(REPEATED)];
     partitions(page, &report);

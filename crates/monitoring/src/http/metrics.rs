@@ -11,7 +11,7 @@ pub(super) mod quorum;
 mod schemas;
 pub(super) mod zones;
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use milena_cluster::liveness::Liveness;
 use milena_cluster::raft_leadership::is_followed;
@@ -33,10 +33,15 @@ use crate::monitor::BrokerMonitor;
 
 use partitions::{all, by_topic, is_at_min_isr, is_under_min_isr, is_under_replicated, led};
 
+/// A write that hangs holds the lock of its log. From this age of one on, the series that need such locks are absent.
+const HANGING_WRITE: Duration = Duration::from_secs(1);
+
 /// The page of a broker.
 pub(crate) fn render(monitor: &BrokerMonitor, scrape: Scrape) -> String {
     let services = &*monitor.services;
     let image = services.cluster.view.image();
+    let mut disks = services.data_dirs.all().iter().filter_map(|dir| dir.health().seen());
+    let reads_logs = disks.all(|it| it.oldest_unfinished < HANGING_WRITE);
     let mut page = Page::new(scrape);
     broker(&mut page, services, &image);
     replicas(&mut page, services, &image);
@@ -52,13 +57,15 @@ pub(crate) fn render(monitor: &BrokerMonitor, scrape: Scrape) -> String {
     quotas::render(&mut page, services);
     users::render(&mut page, services);
     connections::render(&mut page, &services.meters);
-    partitions::render(&mut page, services, &image);
+    partitions::render(&mut page, services, &image, reads_logs);
     fetch_sessions(&mut page, services);
     transactions(&mut page, services);
     groups::render(&mut page, monitor);
-    shares::render(&mut page, &services.shares);
-    mirrors::render(&mut page, &monitor.mirrors, &image);
-    tiers::render(&mut page, &crate::tiers::report(monitor));
+    if reads_logs {
+        shares::render(&mut page, &services.shares);
+        mirrors::render(&mut page, &monitor.mirrors, &image);
+        tiers::render(&mut page, &crate::tiers::report(monitor));
+    }
     schemas::render(&mut page, &services.registry);
     disks::render(&mut page, services);
     cleaner(&mut page, services);
@@ -80,11 +87,15 @@ fn broker(page: &mut Page, services: &Services, image: &Image) {
         page.family("kafka_broker_info", Kind::Gauge, "Always 1; id and address are in the labels.")
             .sample(&[("id", &me.id), ("address", &format_args!("{}:{}", endpoint.host, endpoint.port))], 1);
     }
-    let lacking = image.lacking_listeners(services.cluster.broker_id).iter().filter(|it| it.1).count();
+    let faults = image.listener_faults(me.id).iter().filter(|it| it.shuts_clients_out()).count();
+    let help =
+        "Listeners that this broker lacks and half of all have, or whose address another broker has too.";
+    page.gauge("milena_listener_faults", help, faults);
+    let different = milena_metadata::decide::broker_files::differences(image).len();
     page.gauge(
-        "milena_lacking_listeners",
-        "Listeners that this broker lacks and at least half of all have.",
-        lacking,
+        "milena_different_settings",
+        "Settings that must agree, and differ between brokers.",
+        different,
     );
 }
 
@@ -153,6 +164,11 @@ fn replicas(page: &mut Page, services: &Services, image: &Image) {
             "reassigningpartitions",
             "Partitions led here that are being reassigned.",
             of_led(Partition::is_reassigning),
+        ),
+        (
+            "partitionswithlatetransactionscount",
+            "Partitions led here with a transaction that is open for longer than any may last.",
+            services.partitions.with_late_transactions(&services.cluster.settings()).len(),
         ),
         ("offlinereplicacount", "Replicas of this broker whose log is not open.", offline),
     ] {
@@ -298,7 +314,7 @@ fn cleaner(page: &mut Page, services: &Services) {
         .iter()
         .map(|dir| {
             let in_dir = set_aside.iter().filter(|replica| dir.hosts(replica));
-            let bytes: u64 = in_dir.clone().map(|replica| replica.size_bytes()).sum();
+            let bytes: u64 = in_dir.clone().map(|replica| replica.last_size_bytes()).sum();
             (dir.root().display(), [in_dir.count() as u64, bytes])
         })
         .collect();

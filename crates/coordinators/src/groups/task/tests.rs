@@ -157,7 +157,7 @@ async fn an_isolated_coordinator_refuses_requests_without_delay() {
     let leader = raft.clone();
     let stop = CancellationToken::new();
     let (coordination, calls) = Coordination::new(state.groups.clone(), raft.handle(), TIMEOUT);
-    let settings = Settings { initial_rebalance_delay_ms: 0, ..Settings::default() };
+    let settings = || Settings { initial_rebalance_delay_ms: 0, ..Settings::default() };
     tokio::spawn(run(calls, raft, state.groups, settings, Catalogs::empty(), stop.clone()));
     until(true, || coordination.join(join()).map(|joined| joined.is_ok())).await;
     let (group, member_id) = ("g".to_owned(), "c-1".to_owned());

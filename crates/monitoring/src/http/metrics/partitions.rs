@@ -16,7 +16,7 @@ const MOST_UNFOLDED: usize = 2_000;
 
 type NumberedPartition<'a> = (&'a Topic, i32, &'a Partition);
 
-pub(super) fn render(page: &mut Page, services: &Services, image: &Image) {
+pub(super) fn render(page: &mut Page, services: &Services, image: &Image, reads_logs: bool) {
     let me = services.cluster.broker_id;
     let led: Vec<_> = led(image, me).collect();
     let folds = led.len() > MOST_UNFOLDED && !page.scrape.all_partitions;
@@ -31,6 +31,9 @@ pub(super) fn render(page: &mut Page, services: &Services, image: &Image) {
     let help = "Healthy partitions that are summed by topic; /metrics?partitions=all shows each.";
     page.gauge("milena_metrics_folded_partitions", help, folded.len());
     topics(page, &led);
+    if !reads_logs {
+        return;
+    }
     let leaders: Vec<_> =
         led.iter().filter_map(|(topic, index, _)| services.partitions.get(topic.id, *index)).collect();
     logs(page, &by_topic(services).concat(), &leaders, folds);

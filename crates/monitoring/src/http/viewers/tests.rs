@@ -71,7 +71,8 @@ async fn get(node: &Node, viewers: &Viewers, address: &str, login: &str, path: &
         headers.insert(AUTHORIZATION, HeaderValue::from_str(&value).unwrap());
     }
     let viewer = Viewer { address: address.parse().unwrap(), is_local: address == HERE, headers: &headers };
-    let response = answer(node, viewers, &viewer, &Method::GET, &path.parse().unwrap()).await;
+    let node: std::sync::Arc<dyn Probed> = std::sync::Arc::new(Node(node.0.clone()));
+    let response = answer(&node, viewers, &viewer, &Method::GET, &path.parse().unwrap()).await;
     assert_eq!(
         response.headers().contains_key("www-authenticate"),
         response.status() == StatusCode::UNAUTHORIZED
