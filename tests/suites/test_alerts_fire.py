@@ -107,7 +107,9 @@ def test_disk_that_fills(tmp_path):
 
 
 def test_disk_that_stands_still_and_fails(tmp_path):
-    broker, second, image = with_http(Broker(tmp_path)), tmp_path / "second", tmp_path / "image"
+    """A broker without a port for other nodes does not watch its disks. It then gives the scraper no answer."""
+    broker = with_http(Cluster(tmp_path, count=1).brokers[1])
+    second, image = tmp_path / "second", tmp_path / "image"
     broker.settings["log.dirs"] = f"{broker.data},{second}"
     with disks.ext4_disk(image, second, 1024 * MEBIBYTE), broker, watching(tmp_path, broker) as alerts:
         create(broker, "orders", 2)
@@ -228,8 +230,8 @@ def test_certificate_that_expires_or_is_refused(tmp_path):
     add_listener(broker, "SSL")
 
     def renew(days):
-        signed = ("-CA", authority.pem, "-CAkey", authority.key, "-days", days)
-        certificate = run("openssl", "x509", *signed, stdin=run("openssl", "x509", "-in", file, "-key", file).stdout).stdout
+        own = run("openssl", "req", "-x509", "-key", file, "-subj", "/CN=broker").stdout
+        certificate = run("openssl", "x509", "-CA", authority.pem, "-CAkey", authority.key, "-days", days, stdin=own).stdout
         file.write_text(run("openssl", "pkey", "-in", file).stdout + certificate)
 
     with broker, watching(tmp_path, broker) as alerts:

@@ -15,7 +15,7 @@ import pytest
 from harness import monitoring, tiers, wire
 from harness.broker import KIND, MILENA, PEER_SECRET, Broker, free_port
 from harness.certificates import Authority
-from harness.cluster import Cluster, Load, judged
+from harness.cluster import Cluster, Isolated, Load, judged
 from harness.commands import run
 from harness.drivers import BY_NAME, await_line
 from harness.mirrors import EARLIEST, create, offset, write
@@ -106,6 +106,30 @@ def test_certificate_of_a_client_proves_no_node(tmp_path: Path) -> None:
         other.launch()
         try:
             await_line(cluster.brokers[1], "its certificate is not that of node 2")
+            assert len(cluster.metadata([])["brokers"]) == 1
+        finally:
+            other.kill()
+        other.settings |= settings
+        with other:
+            until(lambda: len(cluster.metadata([])["brokers"]) == 2)
+
+
+@pytest.mark.full
+def test_certificate_of_a_client_proves_no_node_to_a_dedicated_controller(tmp_path: Path) -> None:
+    """The controller's file does not show that the brokers ask their clients for certificates."""
+    authority = Authority(tmp_path / "tls")
+    settings = PATIENT | {
+        "listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,CONTROLLER:SSL",
+        "ssl.keystore.location": str(authority.issue("node")),
+        "ssl.truststore.location": str(authority.pem),
+    }
+    cluster = Isolated(tmp_path, settings, brokers=2, controllers=1)
+    other, controller = cluster.brokers.pop(2), cluster.controllers[101]
+    other.settings["ssl.keystore.location"] = str(authority.issue("shop"))
+    with cluster:
+        other.launch()
+        try:
+            await_line(controller, "its certificate is not that of node 2")
             assert len(cluster.metadata([])["brokers"]) == 1
         finally:
             other.kill()

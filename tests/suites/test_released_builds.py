@@ -5,8 +5,9 @@ import contextlib
 
 import pytest
 from harness import monitoring, wire
-from harness.cluster import Cluster
+from harness.cluster import Cluster, Load, judged
 from harness.damage import assert_all_is_read, fill
+from harness.drivers import BY_NAME
 from harness.golden import Writer, tool
 from harness.golden_archives import archive_of, schemas, unpacked
 from harness.inventory import differences, inventory
@@ -15,6 +16,8 @@ from harness.recovery import single_node_with_records
 from harness.releases import BELOW_FLOOR, LAST, released
 from harness.share_groups import ShareGroup
 from harness.waiting import until
+from test_closed import LINE_TO_ADD, TRUSTING
+from test_peer_security import is_closed_to_strangers
 
 pytestmark = pytest.mark.full
 
@@ -146,3 +149,27 @@ def test_node_with_manual_starts_once_the_last_release_has_finalized(tmp_path):
         node.start()
         assert level(node) == FLOOR and RAISED not in node.log.read_text()
         assert differences(expected, inventory(cluster.bootstrap)) == []
+
+
+def test_open_port_of_the_last_release_is_closed_by_the_upgrade_under_load(tmp_path):
+    cluster = Cluster(tmp_path, TRUSTING | monitoring.PATIENT, binary=released(LAST))
+    for broker in cluster.brokers.values():
+        broker.gets_secret = False
+    with cluster:
+        cluster.create("orders")
+        load = Load(BY_NAME["confluent-kafka"], cluster, "orders", 3)
+        try:
+            for broker in cluster.brokers.values():
+                assert not is_closed_to_strangers(cluster)
+                broker.stop()
+                broker.binary = None
+                with pytest.raises(RuntimeError, match=LINE_TO_ADD):
+                    broker.start()
+                broker.gets_secret = True
+                broker.start()
+                cluster.wait_whole("orders")
+                load.wait_acked(20)
+            until(lambda: is_closed_to_strangers(cluster))
+            assert judged(cluster, load) == []
+        finally:
+            load.kill()

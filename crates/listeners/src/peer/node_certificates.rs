@@ -35,7 +35,7 @@ pub struct Certificates {
     access: Access,
     /// Kafka would ask for a login, such as a token, so a certificate of a trusted authority gives no permission.
     replaces_login: bool,
-    /// Clients have certificates too, so a right that all of them have proves no node.
+    /// Clients may have certificates too, so a right that all of them have proves no node.
     clients_have_certificates: bool,
     /// Has the access control lists, once the node has joined its cluster.
     pub committed: OnceLock<Committed>,
@@ -68,8 +68,7 @@ impl Certificates {
             (Access::new(config, Arc::new(View::new(Arc::default())))?, OnceLock::new());
         let replaces_login = replaces_login(config, listener);
         // A dedicated controller does not know the listeners of the brokers.
-        let clients_have_certificates =
-            config.asks_for_certificates() || (!config.roles().broker && settings.requires_certificates());
+        let clients_have_certificates = config.asks_for_certificates() || !config.roles().broker;
         Ok(Arc::new(Self {
             node,
             tls,

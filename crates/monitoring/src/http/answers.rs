@@ -10,15 +10,26 @@ use hyper::{Method, Response, StatusCode, Uri};
 use milena_http::{HttpPages, HttpPeer, HttpRequest, HttpResponse};
 use milena_reports::EventFilter;
 use milena_server_common::task;
+use tokio::sync::Semaphore;
 
 use super::exposition::{self, Scrape};
 use super::probe::Probed;
 use super::viewers::{Denied, Viewer, Viewers, is_from_proxy};
 
+/// Pages of metrics that are made at once. Each holds a thread if a disk stops meanwhile.
+const MOST_RENDERINGS: usize = 8;
+
 /// Probes, metrics and events of a node, and the answer to every path that has no other page.
 pub(super) struct NodePages {
-    pub(super) node: Arc<dyn Probed>,
-    pub(super) viewers: Viewers,
+    node: Arc<dyn Probed>,
+    viewers: Viewers,
+    renderings: Arc<Semaphore>,
+}
+
+impl NodePages {
+    pub(super) fn new(node: Arc<dyn Probed>, viewers: Viewers) -> Self {
+        Self { node, viewers, renderings: Arc::new(Semaphore::new(MOST_RENDERINGS)) }
+    }
 }
 
 impl HttpPages for NodePages {
@@ -31,13 +42,14 @@ impl HttpPages for NodePages {
             let (address, headers) = (peer.address, request.headers());
             let is_local = milena_http::is_local(&request) && !is_from_proxy(address, headers);
             let viewer = Viewer { address, is_local, headers };
-            answer(&self.node, &self.viewers, &viewer, request.method(), request.uri()).await
+            answer((&self.node, &self.renderings), &self.viewers, &viewer, request.method(), request.uri())
+                .await
         })
     }
 }
 
 pub(super) async fn answer(
-    shared: &Arc<dyn Probed>,
+    (shared, renderings): (&Arc<dyn Probed>, &Arc<Semaphore>),
     viewers: &Viewers,
     viewer: &Viewer<'_>,
     method: &Method,
@@ -69,9 +81,9 @@ pub(super) async fn answer(
         }
         "/metrics" => match viewers.check(viewer, node).await {
             Ok(()) => {
-                // A disk that has just stopped holds this thread, and not the probes.
+                let turn = Arc::clone(renderings).acquire_owned().await;
                 let (node, scrape) = (Arc::clone(shared), Scrape::parse(uri.query().unwrap_or_default()));
-                let Some(page) = task::blocking(move || node.metrics(scrape)).await else {
+                let Some(page) = task::blocking(move || (node.metrics(scrape), turn).0).await else {
                     return text(StatusCode::SERVICE_UNAVAILABLE, "the node stops\n");
                 };
                 let mut response = text(StatusCode::OK, page);

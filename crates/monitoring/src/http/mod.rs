@@ -80,7 +80,7 @@ pub fn open(
         tasks.spawn(task::critical_until("HTTP certificates", shutdown, tls.watch()));
     }
     let viewers = Viewers::new(config, !address.ip().to_canonical().is_loopback(), tls.is_some())?;
-    let routes = Arc::new(Routes::new(Arc::new(NodePages { node: startup.clone(), viewers })));
+    let routes = Arc::new(Routes::new(Arc::new(NodePages::new(startup.clone(), viewers))));
     let server = Arc::new(HttpServer {
         routes: Arc::clone(&routes),
         handshake: Box::new(HttpHandshake { tls, exempts_local: true }),

@@ -1,3 +1,5 @@
+use std::sync::Arc;
+
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use http_body_util::BodyExt;
@@ -71,8 +73,15 @@ async fn get(node: &Node, viewers: &Viewers, address: &str, login: &str, path: &
         headers.insert(AUTHORIZATION, HeaderValue::from_str(&value).unwrap());
     }
     let viewer = Viewer { address: address.parse().unwrap(), is_local: address == HERE, headers: &headers };
-    let node: std::sync::Arc<dyn Probed> = std::sync::Arc::new(Node(node.0.clone()));
-    let response = answer(&node, viewers, &viewer, &Method::GET, &path.parse().unwrap()).await;
+    let node: Arc<dyn Probed> = Arc::new(Node(node.0.clone()));
+    let response = answer(
+        (&node, &Arc::new(tokio::sync::Semaphore::new(1))),
+        viewers,
+        &viewer,
+        &Method::GET,
+        &path.parse().unwrap(),
+    )
+    .await;
     assert_eq!(
         response.headers().contains_key("www-authenticate"),
         response.status() == StatusCode::UNAUTHORIZED
