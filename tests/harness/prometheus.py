@@ -22,9 +22,10 @@ def program(name: str) -> str | Path:
 
 
 def quick_rules() -> str:
-    """Only times change: how long a fault must last, how far a rule looks back, and the ages of backups."""
+    """Only times change: how long a fault must last, how far a rule looks back or ahead, and the ages of backups."""
     rules = re.sub(r"for: \w+", "for: 1s", RULES.read_text())
     rules = re.sub(r"(?<!kafka_broker_info)\[\d+[mhd]\]", "[15s]", rules)
+    rules = re.sub(r"(< 0\) <) \d+ \* \d+", r"\1 10", rules)
     rules = re.sub(r"offset \d+[mh]", "offset 15s", rules)
     return re.sub(r"((?:backup_age|oldest_pending)_seconds >) \d+", r"\1 8", rules)
 

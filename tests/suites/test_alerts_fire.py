@@ -230,7 +230,8 @@ def test_certificate_that_expires_or_is_refused(tmp_path):
     add_listener(broker, "SSL")
 
     def renew(days):
-        own = run("openssl", "req", "-x509", "-key", file, "-subj", "/CN=broker").stdout
+        names = ("-subj", "/O=Acme/CN=broker", "-addext", "subjectAltName=DNS:localhost,IP:127.0.0.1")
+        own = run("openssl", "req", "-x509", "-key", file, *names, "-addext", "basicConstraints=CA:FALSE").stdout
         certificate = run("openssl", "x509", "-CA", authority.pem, "-CAkey", authority.key, "-days", days, stdin=own).stdout
         file.write_text(run("openssl", "pkey", "-in", file).stdout + certificate)
 

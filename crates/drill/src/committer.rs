@@ -87,6 +87,7 @@ pub async fn commit(
             partition: name(&shape.topic, 0),
             committer: 1,
             offset,
+            transaction: None,
             outcome: outcome(&result),
         }));
         sleep(COMMIT_PAUSE).await;
@@ -114,19 +115,34 @@ pub async fn ask_committed(
 
 /// Fetches the committer's offset once, and records the response.
 pub async fn fetch_committed(client: &Client, topic: &str, recorder: &Recorder) -> Result<(), Error> {
-    let group = committers_group(topic);
-    let asked =
-        OffsetFetchRequestTopics { name: topic.into(), partition_indexes: vec![0], ..Default::default() };
+    fetch(client, committers_group(topic), (topic, 0), recorder).await
+}
+
+/// Fetches an offset that no open transaction is about to change, and records the response.
+pub async fn fetch(
+    client: &Client,
+    group: String,
+    (topic, partition): (&str, i32),
+    recorder: &Recorder,
+) -> Result<(), Error> {
+    let asked = OffsetFetchRequestTopics {
+        name: topic.into(),
+        partition_indexes: vec![partition],
+        ..Default::default()
+    };
     let request = OffsetFetchRequest {
         group_id: group.as_str().into(),
-        topics: Some(vec![OffsetFetchRequestTopic { name: topic.into(), partition_indexes: vec![0] }]),
+        topics: Some(vec![OffsetFetchRequestTopic {
+            name: topic.into(),
+            partition_indexes: vec![partition],
+        }]),
         groups: vec![OffsetFetchRequestGroup {
             group_id: group.as_str().into(),
             member_id: None,
             member_epoch: -1,
             topics: Some(vec![asked]),
         }],
-        require_stable: false,
+        require_stable: true,
     };
     let began = recorder.now();
     let answer =
@@ -142,7 +158,7 @@ pub async fn fetch_committed(client: &Client, topic: &str, recorder: &Recorder) 
         began,
         ended: recorder.now(),
         group,
-        partition: name(topic, 0),
+        partition: name(topic, partition),
         offset,
     }));
     Ok(())

@@ -66,6 +66,7 @@ pub async fn share(client: Client, shape: LoadShape, number: u32, recorder: Arc<
                     partition: name(&topic, partition),
                     committer: number,
                     offset,
+                    transaction: None,
                     outcome: outcome.clone(),
                 }));
             }

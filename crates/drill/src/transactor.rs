@@ -1,20 +1,25 @@
-//! A producer in transactions, beside the load: each writes to some partitions and is committed, every eighth is
-//! aborted. It uses the protocol of KIP-890: partitions become part of a transaction by being written to, and each end
+//! A producer in transactions, beside the load: each writes to some partitions, commits an offset, and is committed;
+//! every eighth is aborted. It uses the protocol of KIP-890: partitions become part of a transaction by being written to, and each end
 //! gives the next epoch.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use milena_client::{Client, Error, Target};
-use milena_history_check::{Event, Outcome, Send, Settled, Transaction};
+use milena_history_check::{Commit, Event, Outcome, Send, Settled, Transaction};
 use milena_records::{BatchBuilder, Compression, ProducerEpoch, ProducerId};
 use milena_wire::ErrorCode;
 use milena_wire::end_txn::{EndTxnRequest, EndTxnResponse};
 use milena_wire::init_producer_id::{InitProducerIdRequest, InitProducerIdResponse};
 use milena_wire::produce::{PartitionProduceData, ProduceRequest, TopicProduceData};
+use milena_wire::txn_offset_commit::{
+    TxnOffsetCommitRequest, TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic,
+    TxnOffsetCommitResponse,
+};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
+use crate::committer;
 use crate::record::{self, name, payload};
 use crate::recorder::Recorder;
 use crate::shape::LoadShape;
@@ -33,6 +38,7 @@ const PAUSE: Duration = Duration::from_millis(10);
 const RETRY_TIMEOUT: Duration = Duration::from_secs(60);
 /// The versions of KIP-890: without AddPartitionsToTxn, and topics by name.
 const PRODUCE: i16 = 12;
+const OFFSET: i16 = 5;
 const END: i16 = 5;
 const INIT: i16 = 5;
 
@@ -47,6 +53,8 @@ struct Transactor {
     /// Numbers of records, and of transactions.
     sent: u64,
     begun: u64,
+    /// The partition and the offset of the last record, if the broker has named that.
+    last: Option<(i32, i64)>,
 }
 
 /// Goes from transaction to transaction until `signal`; the last one is ended, too.
@@ -66,6 +74,7 @@ pub async fn transact(
         epoch: ProducerEpoch(-1),
         sent: 0,
         begun: 0,
+        last: None,
     };
     let mut is_known = false;
     while *signal.borrow() || !is_known {
@@ -108,6 +117,13 @@ impl Transactor {
 
     /// One transaction. False if another epoch must be taken before the next.
     async fn transaction(&mut self) -> bool {
+        // The transaction before has ended by now, also if its producer has not learned how.
+        if let Some((partition, _)) = self.last.take() {
+            let (group, place) = (self.transactional_id.clone(), (&*self.shape.topic, partition));
+            if let Err(error) = committer::fetch(&self.client, group, place, &self.recorder).await {
+                self.recorder.errors("transactor", error.name(), 1);
+            }
+        }
         self.begun += 1;
         let number = self.begun;
         let mut is_in_sync = true;
@@ -117,6 +133,9 @@ impl Transactor {
             for sequence in 0..RECORDS {
                 is_in_sync = is_in_sync && self.record(number, partition, sequence).await;
             }
+        }
+        if let Some((partition, offset)) = self.last.filter(|_| is_in_sync) {
+            is_in_sync = self.commit(number, partition, offset + 1).await;
         }
         let began = self.recorder.now();
         // A transaction with a failed write is never committed. The next epoch aborts it.
@@ -140,6 +159,9 @@ impl Transactor {
         let value = record::value(TRANSACTOR, partition, number);
         let outcome = self.acknowledged(partition, sequence, value).await;
         let is_acked = matches!(outcome, Outcome::Acked { .. });
+        if let Outcome::Acked { offset: Some(offset), .. } = outcome {
+            self.last = Some((partition, offset));
+        }
         self.recorder.record(Event::Send(Send {
             began,
             ended: self.recorder.now(),
@@ -151,6 +173,55 @@ impl Transactor {
             outcome,
         }));
         is_acked
+    }
+
+    /// Adds an offset of the group with the transactor's name; false if that is not confirmed.
+    async fn commit(&self, transaction: u64, partition: i32, offset: i64) -> bool {
+        let (group, topic) = (self.transactional_id.as_str(), self.shape.topic.as_str());
+        let committed = TxnOffsetCommitRequestPartition {
+            partition_index: partition,
+            committed_offset: offset,
+            ..Default::default()
+        };
+        let request = TxnOffsetCommitRequest {
+            transactional_id: group.into(),
+            group_id: group.into(),
+            producer_id: self.id.0,
+            producer_epoch: self.epoch.0,
+            topics: vec![TxnOffsetCommitRequestTopic {
+                name: topic.into(),
+                partitions: vec![committed],
+                ..Default::default()
+            }],
+            ..Default::default()
+        };
+        let code = |it: &TxnOffsetCommitResponse| {
+            it.topics
+                .iter()
+                .flat_map(|it| &it.partitions)
+                .next()
+                .map_or(ErrorCode::UnknownServerError.code(), |it| it.error_code)
+        };
+        let began = self.recorder.now();
+        let answer = self.client.send_retrying(Target::Group(group), request, OFFSET, code).await;
+        let result = answer.and_then(|it| match code(&it) {
+            0 => Ok(()),
+            code => Err(Error::refused("commit an offset", code, None)),
+        });
+        if let Err(error) = &result {
+            self.recorder.errors("transactor", error.name(), 1);
+        }
+        self.recorder.record(Event::Commit(Commit {
+            began,
+            ended: self.recorder.now(),
+            group: group.to_owned(),
+            partition: name(topic, partition),
+            committer: TRANSACTOR,
+            offset,
+            transaction: Some(transaction),
+            outcome: committer::outcome(&result),
+        }));
+        result.is_ok()
     }
 
     async fn acknowledged(&self, partition: i32, sequence: i32, value: u64) -> Outcome {

@@ -36,6 +36,8 @@ pub enum Kind {
     G1a,
     /// A reader of committed records was given a value before its transaction was asked to commit.
     PrecommittedRead,
+    /// A reader of committed records has passed a record of a transaction that has committed.
+    TornTransaction,
     /// A partition's end offset decreased.
     EndOffsetWentBack,
     /// A fetched offset is older than one whose commit was acknowledged.
@@ -49,7 +51,7 @@ pub enum Kind {
 }
 
 impl Kind {
-    pub const ALL: [Self; 19] = [
+    pub const ALL: [Self; 20] = [
         Self::LostWrite,
         Self::Unseen,
         Self::DirtyRead,
@@ -64,6 +66,7 @@ impl Kind {
         Self::NonmonotonicPoll,
         Self::G1a,
         Self::PrecommittedRead,
+        Self::TornTransaction,
         Self::EndOffsetWentBack,
         Self::CommittedOffsetWentBack,
         Self::CommittedOffsetLost,
@@ -88,6 +91,7 @@ impl Kind {
             Self::NonmonotonicPoll => "nonmonotonic-poll",
             Self::G1a => "g1a",
             Self::PrecommittedRead => "precommitted-read",
+            Self::TornTransaction => "torn-transaction",
             Self::EndOffsetWentBack => "end-offset-went-back",
             Self::CommittedOffsetWentBack => "committed-offset-went-back",
             Self::CommittedOffsetLost => "committed-offset-lost",

@@ -2,26 +2,30 @@
 //!
 //! A response may hold any commit that had begun when the response arrived, unless a later commit was acknowledged
 //! before the request was sent. Two commits are ordered if one ended before the other began, or if one committer sent
-//! one after the other. So a retry that takes effect after its successor is an anomaly.
+//! one after the other. So a retry that takes effect after its successor is an anomaly. A commit in a transaction takes
+//! effect with that.
 
 use std::collections::{BTreeMap, HashMap};
 
 use crate::anomaly::Kind;
 use crate::event::{Commit, Event, FetchedCommit, Outcome};
 use crate::history::History;
+use crate::transactions::Transactions;
 use crate::verdict::Findings;
 
 #[derive(Default)]
 struct Register<'a> {
-    commits: Vec<&'a Commit>,
+    commits: Vec<Commit>,
     fetched: Vec<&'a FetchedCommit>,
 }
 
-pub(crate) fn judge(history: &History, findings: &mut Findings) {
+pub(crate) fn judge(history: &History, transactions: &Transactions, findings: &mut Findings) {
     let mut registers: BTreeMap<(&str, &str), Register<'_>> = BTreeMap::new();
     for event in &history.events {
         match event {
-            Event::Commit(it) => registers.entry((&it.group, &it.partition)).or_default().commits.push(it),
+            Event::Commit(it) => {
+                registers.entry((&it.group, &it.partition)).or_default().commits.push(transactions.effect(it))
+            }
             Event::FetchedCommit(it) => {
                 registers.entry((&it.group, &it.partition)).or_default().fetched.push(it);
             }
@@ -50,7 +54,7 @@ fn is_acked(commit: &Commit) -> bool {
 /// responses.
 fn judge_answer(
     name: &str,
-    commits: &[&Commit],
+    commits: &[Commit],
     of_offset: &HashMap<i64, Vec<&Commit>>,
     fetched: &FetchedCommit,
     findings: &mut Findings,

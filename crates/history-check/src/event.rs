@@ -158,6 +158,9 @@ pub struct Commit {
     pub committer: u32,
     /// What was committed.
     pub offset: i64,
+    /// The transaction it belongs to, if any. The group's offsets must then be fetched with `require_stable`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub transaction: Option<u64>,
     /// The result that the committer received; the offset of `Acked` is ignored.
     pub outcome: Outcome,
 }

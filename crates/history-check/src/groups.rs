@@ -7,7 +7,7 @@ use crate::anomaly::Kind;
 use crate::event::{Assigned, Event, Micros, Outcome, Poll, Value};
 use crate::history::History;
 use crate::order::Partitions;
-use crate::polls::Transactions;
+use crate::transactions::Transactions;
 use crate::verdict::Findings;
 
 pub(crate) fn judge(

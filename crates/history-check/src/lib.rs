@@ -20,6 +20,7 @@ mod order;
 mod owners;
 mod polls;
 mod sends;
+mod transactions;
 mod verdict;
 mod windows;
 

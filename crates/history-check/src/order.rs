@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
-use crate::event::{Event, Outcome, Poll, Send, Value};
+use crate::event::{Event, Isolation, Outcome, Poll, Send, Value};
 use crate::history::History;
 
 /// What is known of one partition.
@@ -18,8 +18,17 @@ pub(crate) struct Partition<'a> {
     pub(crate) read_at: BTreeMap<i64, HashSet<Value>>,
     /// Offsets at which each value is or was.
     pub(crate) of: HashMap<Value, HashSet<i64>>,
-    /// The records and the end offset of the last consumer that read to the end.
-    pub(crate) last_read: Option<(BTreeMap<i64, Value>, i64)>,
+    /// Of the consumers that read to the end, the earliest first.
+    pub(crate) last_reads: Vec<LastRead>,
+}
+
+/// What a consumer has got from the start of a partition to its end.
+#[derive(Debug)]
+pub(crate) struct LastRead {
+    pub(crate) consumer: u32,
+    pub(crate) isolation: Isolation,
+    pub(crate) records: BTreeMap<i64, Value>,
+    pub(crate) end: i64,
 }
 
 /// Partitions by name, in the order of their names.
@@ -57,8 +66,9 @@ pub(crate) fn partitions(history: &History) -> Partitions<'_> {
     for it in driven {
         let partition = partitions.entry(&it.partition).or_default();
         let polls = partition.polls.iter().filter(|poll| poll.consumer == it.consumer);
-        let read = polls.flat_map(|poll| poll.records.iter().copied()).collect();
-        partition.last_read = Some((read, it.end));
+        let isolation = polls.clone().next().map(|poll| poll.isolation).unwrap_or_default();
+        let records = polls.flat_map(|poll| poll.records.iter().copied()).collect();
+        partition.last_reads.push(LastRead { consumer: it.consumer, isolation, records, end: it.end });
     }
     partitions
 }

@@ -1,59 +1,13 @@
 //! Checks the records and end offsets that consumers received.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{BTreeMap, HashMap};
 
 use crate::anomaly::Kind;
-use crate::event::{Assigned, EndOffset, Event, Isolation, Micros, Poll, Settled, Value};
+use crate::event::{Assigned, EndOffset, Event, Isolation, Poll, Value};
 use crate::history::History;
 use crate::order::{Partition, Partitions};
+use crate::transactions::Transactions;
 use crate::verdict::Findings;
-
-/// Transactions and their values.
-#[derive(Debug, Default)]
-pub(crate) struct Transactions {
-    /// Values of transactions that certainly have no effect.
-    pub(crate) aborted: HashSet<Value>,
-    /// Values of transactions with an unknown outcome. `read_committed` consumers may or may not see them.
-    undecided: HashSet<Value>,
-    /// Values of other transactions, with the moment at which their commit was requested.
-    asked: HashMap<Value, Micros>,
-}
-
-impl Transactions {
-    pub(crate) fn of(history: &History) -> Self {
-        let mut settled: HashMap<u64, (Settled, Micros)> = HashMap::new();
-        for event in &history.events {
-            if let Event::Transaction(it) = event {
-                settled.insert(it.transaction, (it.settled, it.began));
-            }
-        }
-        let mut transactions = Self::default();
-        for event in &history.events {
-            let Event::Send(send) = event else { continue };
-            match send.transaction.map(|it| settled.get(&it)) {
-                None => {}
-                Some(Some((Settled::Aborted, _))) => drop(transactions.aborted.insert(send.value)),
-                Some(Some((settled, began))) => {
-                    transactions.asked.insert(send.value, *began);
-                    if *settled == Settled::Unknown {
-                        transactions.undecided.insert(send.value);
-                    }
-                }
-                // The producer never requested its end.
-                Some(None) => {
-                    transactions.asked.insert(send.value, Micros::MAX);
-                    transactions.undecided.insert(send.value);
-                }
-            }
-        }
-        transactions
-    }
-
-    /// Whether a `read_committed` consumer may legitimately skip a value.
-    pub(crate) fn may_be_hidden(&self, value: &Value) -> bool {
-        self.aborted.contains(value) || self.undecided.contains(value)
-    }
-}
 
 /// Judges every consumer on every partition.
 pub(crate) fn judge(
@@ -95,11 +49,11 @@ fn isolation(name: &str, poll: &Poll, transactions: &Transactions, findings: &mu
         return;
     }
     for (offset, value) in &poll.records {
-        if transactions.aborted.contains(value) {
+        if transactions.is_aborted(value) {
             findings.add(Kind::G1a, name, poll.ended, || {
                 format!("value {value} at offset {offset} belongs to an aborted transaction")
             });
-        } else if transactions.asked.get(value).is_some_and(|asked| poll.ended < *asked) {
+        } else if transactions.is_open_at(value, poll.ended) {
             findings.add(Kind::PrecommittedRead, name, poll.ended, || {
                 format!("value {value} at offset {offset} was read before its commit was asked for")
             });
@@ -108,6 +62,7 @@ fn isolation(name: &str, poll: &Poll, transactions: &Transactions, findings: &mu
 }
 
 /// A consumer's offsets ascend, and skip no record that other consumers read. A new assignment resets the position.
+/// Without one, a consumer may begin anywhere but within a transaction.
 fn positions(
     name: &str,
     partition: &Partition<'_>,
@@ -117,10 +72,10 @@ fn positions(
     findings: &mut Findings,
 ) {
     let mut moved = moved.iter().peekable();
-    let mut last: Option<i64> = None;
+    let (mut last, mut is_at_start) = (None::<i64>, true);
     for poll in polls {
         while moved.next_if(|it| it.at <= poll.ended).is_some() {
-            last = None;
+            (last, is_at_start) = (None, false);
         }
         for (offset, value) in &poll.records {
             if let Some(last) = last.filter(|last| offset <= last) {
@@ -131,23 +86,29 @@ fn positions(
                     )
                 });
             }
-            if let Some(last) = last.filter(|last| *last < *offset) {
-                let between = partition
-                    .read_at
-                    .range(last + 1..*offset)
-                    .flat_map(|(at, values)| values.iter().map(|value| (*at, *value)).collect::<Vec<_>>());
-                let hidden = |value: &Value| {
-                    transactions.aborted.contains(value) || transactions.asked.contains_key(value)
-                };
-                let skipped: Vec<_> = between.filter(|(_, value)| !hidden(value)).take(3).collect();
-                if !skipped.is_empty() {
-                    findings.add(Kind::PollSkip, name, poll.ended, || {
+            let from = last.map(|last| last + 1).or(is_at_start.then_some(0)).filter(|from| from < offset);
+            let between = from.into_iter().flat_map(|from| partition.read_at.range(from..*offset));
+            let between = between.flat_map(|(at, values)| values.iter().map(|value| (*at, *value)));
+            let is_owed = |value: &Value| {
+                !transactions.may_be_hidden(value)
+                    && (last.is_some() || transactions.has_part(poll.consumer, value))
+            };
+            let skipped = Vec::from_iter(between.filter(|(_, value)| is_owed(value)).take(3));
+            if let Some((_, first)) = skipped.first() {
+                let tears =
+                    poll.isolation == Isolation::Committed && transactions.containing(first).is_some();
+                findings.add(
+                    if tears { Kind::TornTransaction } else { Kind::PollSkip },
+                    name,
+                    poll.ended,
+                    || {
+                        let last = last.map_or("the start".to_owned(), |last| format!("offset {last}"));
                         format!(
-                            "consumer {} went from offset {last} to {offset}, skipping {skipped:?}",
+                            "consumer {} went from {last} to {offset}, skipping {skipped:?}",
                             poll.consumer
                         )
-                    });
-                }
+                    },
+                );
             }
             last = Some(*offset);
         }

@@ -3,9 +3,9 @@
 use std::collections::{HashMap, HashSet};
 
 use crate::anomaly::Kind;
-use crate::event::{Micros, Outcome, Send, Value};
-use crate::order::Partition;
-use crate::polls::Transactions;
+use crate::event::{Isolation, Micros, Outcome, Send, Value};
+use crate::order::{LastRead, Partition};
+use crate::transactions::Transactions;
 use crate::verdict::Findings;
 
 /// Judges one partition.
@@ -19,6 +19,7 @@ pub(crate) fn judge(
 ) {
     offsets(name, partition, findings);
     losses(name, partition, transactions, findings);
+    last_reads(name, partition, transactions, findings);
     orders(name, partition, findings);
     zombies(name, partition, findings);
 }
@@ -69,7 +70,7 @@ fn offsets(name: &str, partition: &Partition<'_>, findings: &mut Findings) {
     }
 }
 
-/// Every record that was acknowledged or read must still be there at the end.
+/// Every record that was acknowledged must be read.
 fn losses(name: &str, partition: &Partition<'_>, transactions: &Transactions, findings: &mut Findings) {
     let read = partition.read();
     let highest_read = partition.highest_read();
@@ -88,7 +89,7 @@ fn losses(name: &str, partition: &Partition<'_>, transactions: &Transactions, fi
             }
             None => format!("value {} was acknowledged, but no consumer read it", send.value),
         };
-        match (offset, highest_read, &partition.last_read) {
+        match (offset, highest_read, partition.last_reads.last()) {
             (Some(offset), Some(highest), _) if offset < highest => {
                 findings.add(Kind::LostWrite, name, send.ended, words);
             }
@@ -97,18 +98,33 @@ fn losses(name: &str, partition: &Partition<'_>, transactions: &Transactions, fi
             _ => findings.unread += 1,
         }
     }
-    let Some((last, end)) = &partition.last_read else { return };
+}
+
+/// Each consumer that has read to the end must have all that was read before. Only the latest is asked for what is
+/// beyond its end.
+fn last_reads(name: &str, partition: &Partition<'_>, transactions: &Transactions, findings: &mut Findings) {
     let mut judged = HashSet::new();
-    for poll in &partition.polls {
-        for (offset, value) in &poll.records {
-            if last.get(offset) != Some(value) && !transactions.may_be_hidden(value) && judged.insert(*value)
-            {
-                findings.add(Kind::DirtyRead, name, poll.ended, || match last.get(offset) {
-                    Some(other) => format!("value {value} was read at offset {offset}, where now {other} is"),
-                    None => {
-                        format!("value {value} was read at offset {offset} and is gone; the end is {end}")
-                    }
-                });
+    for (later, last) in (0..partition.last_reads.len()).rev().zip(&partition.last_reads) {
+        let LastRead { consumer, isolation, records, end } = last;
+        for (poll, (offset, value)) in
+            partition.polls.iter().flat_map(|poll| poll.records.iter().map(move |it| (poll, it)))
+        {
+            let is_missing = records.get(offset) != Some(value) && (later == 0 || offset < end);
+            if !is_missing || transactions.may_be_hidden(value) || !judged.insert(*value) {
+                continue;
+            }
+            let place = || format!("value {value} was read at offset {offset}");
+            match (records.get(offset), transactions.containing(value)) {
+                (Some(other), _) => findings
+                    .add(Kind::DirtyRead, name, poll.ended, || format!("{}, where now {other} is", place())),
+                (None, Some(transaction)) if *isolation == Isolation::Committed => {
+                    findings.add(Kind::TornTransaction, name, poll.ended, || {
+                        format!("{} and transaction {transaction} has committed, but consumer {consumer} lacks it", place())
+                    });
+                }
+                (None, _) => findings.add(Kind::DirtyRead, name, poll.ended, || {
+                    format!("{} and is gone; the end is {end}", place())
+                }),
             }
         }
     }

@@ -67,6 +67,7 @@ fn commit(began: Micros, committer: u32, offset: i64, outcome: Outcome) -> Event
         partition: P.into(),
         committer,
         offset,
+        transaction: None,
         outcome,
     })
 }
@@ -287,6 +288,50 @@ fn committed_records_must_remain_and_those_of_unknown_outcome_may() {
     is_clean(happened().into_iter().chain(last_read(&[(1, 1)])));
     is_clean(happened().into_iter().chain(last_read(&[(1, 1), (3, 3)])));
     shows(happened().into_iter().chain(last_read(&[(3, 3)])), &[(Kind::DirtyRead, 1)]);
+}
+
+#[test]
+fn transaction_is_whole_if_any_part_of_it_was_shown() {
+    use Kind::{CommittedOffsetPhantom, CommittedOffsetWentBack, TornTransaction};
+    use Settled::{Aborted, Committed, Unknown};
+    let within = |event| match event {
+        Event::Send(it) => Event::Send(Send { transaction: Some(1), ..it }),
+        Event::Commit(it) => Event::Commit(Commit { transaction: Some(1), ..it }),
+        other => other,
+    };
+    let (none, half, whole) = (&[0, 3][..], &[0, 1, 3][..], &[0, 1, 2, 3][..]);
+    // Values 1 and 2 and offset 7 are of the transaction. Offset 5 was committed before.
+    for (settled, got, offset, want) in [
+        (Unknown, whole, 7, None),
+        (Unknown, none, 5, None),
+        (Unknown, half, 7, Some(TornTransaction)),
+        (Unknown, none, 7, Some(TornTransaction)),
+        (Unknown, whole, 5, Some(CommittedOffsetWentBack)),
+        (Committed, whole, 7, None),
+        (Committed, half, 7, Some(TornTransaction)),
+        (Committed, &[2, 3], 7, Some(TornTransaction)),
+        (Committed, &[3], 7, None),
+        (Committed, whole, 5, Some(CommittedOffsetWentBack)),
+        (Aborted, none, 5, None),
+        (Aborted, none, 7, Some(CommittedOffsetPhantom)),
+    ] {
+        let records = |values: &[Value]| Vec::from_iter(values.iter().map(|it| (*it as i64, *it)));
+        let Event::Poll(read) = poll(2, 200, &records(got)) else { unreachable!() };
+        let events = [
+            send(0, acked(0, 1)),
+            within(send(1, acked(1, 1))),
+            within(send(2, acked(2, 1))),
+            send(3, acked(3, 1)),
+            commit(10, 1, 5, acked(0, 1)),
+            within(commit(50, 2, 7, acked(0, 1))),
+            fetched(60, Some(5)),
+            Event::Transaction(Transaction { began: 100, ended: 105, transaction: 1, settled }),
+            poll(1, 200, &records(whole)),
+            Event::Poll(Poll { isolation: Isolation::Committed, ..read }),
+            fetched(300, Some(offset)),
+        ];
+        shows(events, &Vec::from_iter(want.map(|it| (it, 1))));
+    }
 }
 
 #[test]

@@ -7,7 +7,7 @@ use serde::Serialize;
 use crate::anomaly::{Anomaly, Kind};
 use crate::event::{Event, Micros};
 use crate::history::History;
-use crate::polls::Transactions;
+use crate::transactions::Transactions;
 use crate::{commits, order, owners, polls, sends};
 
 /// Examples kept of each kind and subject; beyond that they are only counted.
@@ -67,7 +67,7 @@ pub fn check(history: &History) -> HistoryCheck {
         sends::judge(name, partition, &transactions, &mut findings);
     }
     polls::judge(history, &partitions, &transactions, &mut findings);
-    commits::judge(history, &mut findings);
+    commits::judge(history, &transactions, &mut findings);
     crate::groups::judge(history, &partitions, &transactions, &mut findings);
     owners::judge(history, &mut findings);
     findings
