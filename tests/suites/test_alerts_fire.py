@@ -207,7 +207,9 @@ def test_transaction_that_no_coordinator_knows(tmp_path):
 
 
 def test_broker_with_another_file(tmp_path):
-    settings = PATIENT | {"listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,OUTSIDE:PLAINTEXT,CONTROLLER:PLAINTEXT"}
+    settings = PATIENT | {
+        "listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,OUTSIDE:PLAINTEXT,CONTROLLER:PLAINTEXT"
+    }
     cluster = all_with_http(Cluster(tmp_path, settings, count=1))
     new = with_http(joining(cluster, 2, settings))
     for broker in (cluster.brokers[1], new):
@@ -232,7 +234,9 @@ def test_certificate_that_expires_or_is_refused(tmp_path):
     def renew(days):
         names = ("-subj", "/O=Acme/CN=broker", "-addext", "subjectAltName=DNS:localhost,IP:127.0.0.1")
         own = run("openssl", "req", "-x509", "-key", file, *names, "-addext", "basicConstraints=CA:FALSE").stdout
-        certificate = run("openssl", "x509", "-CA", authority.pem, "-CAkey", authority.key, "-days", days, stdin=own).stdout
+        certificate = run(
+            "openssl", "x509", "-CA", authority.pem, "-CAkey", authority.key, "-days", days, stdin=own
+        ).stdout
         file.write_text(run("openssl", "pkey", "-in", file).stdout + certificate)
 
     with broker, watching(tmp_path, broker) as alerts:

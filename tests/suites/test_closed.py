@@ -457,7 +457,9 @@ def test_file_of_one_broker_changes_no_topic_and_no_group_until_all_have_it(tmp_
         partitions = [{"partition_index": 0, "committed_offset": 1, "committed_metadata": "long"}]
         topics, to = [{"name": "orders", "partitions": partitions}], cluster.coordinator("g")
         with wire.Peer({1: first, 2: new}[to].address) as peer:
-            return int(peer.ask("OffsetCommit", 7, group_id="g", topics=topics)["topics"][0]["partitions"][0]["error_code"])
+            return int(
+                peer.ask("OffsetCommit", 7, group_id="g", topics=topics)["topics"][0]["partitions"][0]["error_code"]
+            )
 
     with cluster:
         cluster.create("earlier", 1, replication=1)
@@ -469,10 +471,15 @@ def test_file_of_one_broker_changes_no_topic_and_no_group_until_all_have_it(tmp_
             until(lambda: offset(new, "witness", EARLIEST) == 1)
             assert offset(new, "orders", EARLIEST) == 0
             until(commit_code, meets=lambda it: it == 0)
-            problem = "log.retention.ms differs between brokers: unset on 1; 1 on 2; until they agree, it is unset on all"
+            problem = (
+                "log.retention.ms differs between brokers: unset on 1; 1 on 2; until they agree, all keep the default"
+            )
             assert problem in [it["problem"] for it in findings(first, "different-settings")]
             health = milena_json(first, "cluster", "health")
-            assert health["different_settings"] == sorted(other) and monitoring.metric(new, "milena_different_settings") == 3
+            assert (
+                health["different_settings"] == sorted(other)
+                and monitoring.metric(new, "milena_different_settings") == 3
+            )
 
             first.stop()
             first.settings |= other

@@ -1,6 +1,7 @@
 # suite: history-check, part cluster, alone, covers history-check
 """`milena check` refuses a real history after any one change that breaks a promise, and passes it after others."""
 
+import itertools
 import json
 import random
 from collections import defaultdict
@@ -56,16 +57,14 @@ def record_is_removed(history):
 
 
 def record_is_added(history):
-    """After a poll that has passed it."""
+    """To the first poll that has passed it."""
     for send in history.sends.values():
         if history.settled(send) == "aborted":
             record = [send["outcome"]["acked"]["offset"], send["value"]]
-            for at, poll in history.of["poll"]:
-                offsets = [it[0] for it in poll["records"]] or [-1]
-                is_around = poll["partition"] == send["partition"] and offsets[0] < record[0] < offsets[-1]
-                if is_around and poll["isolation"] == "committed":
-                    change = {at: poll | {"records": sorted([*poll["records"], record])}}
-                    yield from (change, change | history.unanswered(send))
+            reads = (it for it in history.committed_reads() if it[1]["partition"] == send["partition"])
+            for at, poll, _ in itertools.islice((it for it in reads if it[2][0] > record[0]), 1):
+                change = {at: poll | {"records": sorted([*poll["records"], record])}}
+                yield from (change, change | history.unanswered(send))
 
 
 def record_is_moved(history):
@@ -88,7 +87,11 @@ def offset_is_removed(history):
         # Only a record that was read before the fetch shows that the offset is late.
         end = history.ends[commit["transaction"]]
         reads = (it for _, it in history.of["poll"] if it["isolation"] == "committed" and it["ended"] < fetch["began"])
-        if any(history.sends[value].get("transaction") == end[1]["transaction"] for it in reads for _, value in it["records"]):
+        if any(
+            history.sends[value].get("transaction") == end[1]["transaction"]
+            for it in reads
+            for _, value in it["records"]
+        ):
             yield {at: fetch | {"offset": None}} | history.unanswered(commit)
 
 
@@ -104,10 +107,15 @@ def answer_is_lost(history):
 
 @pytest.fixture(scope="module")
 def history(tmp_path_factory):
-    folder = tmp_path_factory.mktemp("drill")
-    flags = ["--transactional", "--every", "20ms", "--for", "3s", "--directory", folder / "brokers"]
-    run(MILENA, "drill", "none", *flags, "--history", folder / "history.jsonl")
-    return History([json.loads(it) for it in (folder / "history.1.jsonl").read_text().splitlines()])
+    """A slow machine needs longer for an aborted transaction with others after it."""
+    for seconds in (3, 12, 48):
+        folder = tmp_path_factory.mktemp("drill")
+        flags = ["--transactional", "--every", "20ms", "--for", f"{seconds}s", "--directory", folder / "brokers"]
+        run(MILENA, "drill", "none", *flags, "--history", folder / "history")
+        found = History([json.loads(it) for it in (folder / "history.1.jsonl").read_text().splitlines()])
+        if any(found.fetches_after("aborted")):
+            break
+    return found
 
 
 @pytest.mark.parametrize(

@@ -124,6 +124,19 @@ def test_the_new_id_needs_the_rights_of_the_new_name(node: Broker) -> None:
     assert outcomes(node, requests) == dict.fromkeys(requests, (TOPIC_AUTHORIZATION_FAILED, {new}))
 
 
+def test_offset_of_a_transaction_with_a_deleted_id_counts_for_the_namesake_and_needs_its_rights(node: Broker) -> None:
+    def code() -> int:
+        return outcomes(node, {"TxnOffsetCommit": by_id(node, former)["TxnOffsetCommit"]})["TxnOffsetCommit"][0]
+
+    former = topic_id(node, "t")
+    delete(node, "t")
+    assert code() == UNKNOWN_TOPIC_ID
+    make(node, "t", "c")
+    assert code() == 0
+    run(node, "kafka-acls --add --allow-principal User:other --operation All --topic t")
+    assert code() == TOPIC_AUTHORIZATION_FAILED
+
+
 @pytest.mark.parametrize("kind", ["Consumer", "Share"])
 def test_a_member_that_has_missed_the_deletion_is_assigned_the_new_id(node: Broker, kind: str) -> None:
     member = {"group_id": "g", "member_id": "m", "member_epoch": 0}

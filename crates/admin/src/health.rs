@@ -184,6 +184,8 @@ impl Health {
     fn with_listeners<'a>(mut self, hosts: impl Iterator<Item = (i32, &'a HostReport)>) -> Self {
         for (id, host) in hosts {
             let faults = host.listener_faults.iter().filter(|it| it.shuts_clients_out);
+            // One broker answers for both if they share the address that this command uses.
+            self.reasons.retain(|known| faults.clone().all(|it| it.problem != *known));
             self.reasons.extend(faults.map(|it| it.problem.clone()));
             let expired = host.certificate_seconds.iter().filter(|(_, seconds)| **seconds < 0);
             self.reasons.extend(

@@ -3,7 +3,25 @@
 use crate::{Agreement, Overrides, Setting, tables};
 
 /// Stating the default of these has an effect of its own.
-const STATED: [&str; 2] = ["default.replication.factor", "min.insync.replicas"];
+const STATED: [&str; 3] = ["default.replication.factor", "min.insync.replicas", "num.partitions"];
+/// A mixture of old and new values of these could remove what either keeps.
+const FAMILIES: [&[&str]; 2] = [
+    &[
+        "log.cleanup.policy",
+        "log.retention.bytes",
+        "log.retention.hours",
+        "log.retention.minutes",
+        "log.retention.ms",
+    ],
+    &["log.roll.hours", "log.roll.ms"],
+];
+
+/// Those of `settings` that change only together with `name`, and that itself.
+pub fn family(settings: &Overrides, name: &str) -> Overrides {
+    let alone = [name];
+    let names = FAMILIES.into_iter().find(|it| it.contains(&name)).unwrap_or(&alone);
+    names.iter().filter_map(|it| Some(((*it).to_owned(), settings.get(*it)?.clone()))).collect()
+}
 
 /// The rows that are not free.
 pub fn rows() -> impl Iterator<Item = &'static Setting> {

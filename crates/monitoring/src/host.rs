@@ -13,7 +13,7 @@ use milena_metadata::{Image, ListenerFaultKind};
 use milena_peer::security::Mode;
 use milena_replica_manager::spare_space::SpareSpace;
 use milena_reports::verification::{STATES_DIFFER, ScrubReport};
-use milena_reports::words::some_of;
+use milena_reports::words::{listed, some_of};
 use milena_reports::{DirReport, HostReport, ListenerFinding, StorageReport};
 use milena_requests::api::services::Services;
 use milena_server_common::events::log_lines;
@@ -84,9 +84,13 @@ fn describe(difference: &Difference, image: &Image) -> (String, String) {
     let each =
         Vec::from_iter(values.iter().map(|(value, ids)| format!("{} on {}", text(value), some_of(ids))));
     let mut problem = format!("{name} differs between brokers: {}", each.join("; "));
-    problem.extend(in_force.as_ref().map(|it| format!("; until they agree, it is {} on all", text(it))));
     let advised = difference.advised();
     let mut fix = advised.map_or(format!("remove {name}"), |it| format!("{name}={it}")) + " on every broker";
+    if let Some(in_force) = in_force {
+        let stated = listed(in_force.iter().map(|(name, value)| format!("{name}={value}")));
+        problem += &format!("; until they agree, all keep {}", stated.as_deref().unwrap_or("the default"));
+        fix += ", unless you are changing it";
+    }
     let others = values.iter().filter(|it| it.0.as_deref() != advised).flat_map(|it| it.1);
     let mut absent = others.filter(|id| image.broker(**id).is_some_and(|it| it.fenced));
     fix.extend(

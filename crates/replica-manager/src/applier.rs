@@ -11,8 +11,8 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use milena_cluster::Committed;
-use milena_config::TopicConfig;
 use milena_config::tables::RETIRED_TOPIC_SETTINGS;
+use milena_config::{BrokerConfig, Layer, TopicConfig, agreement};
 use milena_group::TopicId;
 use milena_log::recovery::{Others, Policy, Step};
 use milena_log::{Error, LastShutdown, Reason};
@@ -69,17 +69,29 @@ pub struct Applier {
     pub damaged: Mutex<BTreeSet<(Uuid, i32)>>,
 }
 
+fn log_shared_settings(before: &BrokerConfig, now: &BrokerConfig) {
+    for setting in agreement::rows().map(|it| it.name) {
+        let [old, new] =
+            [before, now].map(|it| it.layer(Layer::Static).get(setting).map_or("unset", String::as_str));
+        if old != new {
+            info!(
+                event = "setting",
+                setting, old, new, "this broker follows the files of the cluster's brokers"
+            );
+        }
+    }
+}
+
 impl Applier {
     /// Returns whether the cluster's values of shared settings have changed.
     fn apply_settings(&self, image: &Image) -> bool {
         let has_changed = self.settings.apply(image, self.broker);
         self.fetchers.set_count(self.settings.broker().num_replica_fetchers() as u32);
         for it in has_changed.then(|| broker_files::differences(image)).into_iter().flatten() {
-            if let Some(value) = &it.in_force {
-                let (setting, in_force) = (it.name, value.as_deref().unwrap_or("the default"));
+            if it.in_force.is_some() {
                 warn!(
-                    setting,
-                    in_force, "the brokers' files differ; a value changes when all brokers have it"
+                    setting = it.name,
+                    "the brokers' files differ; a value changes when all brokers have it"
                 );
             }
         }
@@ -185,7 +197,11 @@ impl Applier {
             self.view.publish(image);
             return Vec::new();
         }
+        let before = Arc::clone(&self.settings.broker());
         let has_new_defaults = self.apply_settings(&image);
+        if has_new_defaults {
+            log_shared_settings(&before, &self.settings.broker());
+        }
         if delta.features {
             self.data_dirs.write_at(image.level());
             for replica in self.partitions.all() {

@@ -311,7 +311,10 @@ fn listeners(id: i32, host: &HostReport, max_connections: Option<u64>, out: &mut
                 "finish its removal from the other brokers, if that has begun; otherwise add it to this one",
             ),
         };
-        out.add(Network, check, it.problem.clone(), fix);
+        // One broker answers for both if they share the address that this command uses.
+        if out.findings.iter().all(|known| known.problem != it.problem) {
+            out.add(Network, check, it.problem.clone(), fix);
+        }
     }
     for (listener, why) in &host.refused_certificates {
         let problem =

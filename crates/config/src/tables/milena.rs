@@ -162,7 +162,7 @@ settings! { BrokerConfig part 9 MILENA:
     /// `milena.upgrade.finalize.after.ms`, `manual` leaves it to `milena cluster upgrade finalize`. Until then the
     /// earlier release can be started again. Set it on every node. With `manual`, a node does not start below the floor
     /// of levels.
-    upgrade_finalize: "milena.upgrade.finalize", Text = "auto", OneOf(&["auto", "manual"]), ReadOnly, Now, Shared;
+    upgrade_finalize: "milena.upgrade.finalize", Text = "auto", OneOf(&["auto", "manual"]), ReadOnly, Now, Compared;
     /// For how long every node must have run the later release, all brokers unfenced, before the level is raised.
     upgrade_finalize_after_ms: "milena.upgrade.finalize.after.ms", Long = 259_200_000, AtLeast(0), ReadOnly, Now;
 }

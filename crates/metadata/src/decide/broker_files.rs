@@ -17,6 +17,7 @@ const CLUSTER: &str = "cluster";
 /// Each owner has this name too. That of a broker has its incarnation, so a process of an earlier release has no file.
 const STAMP: &str = "noted";
 const AUTHORIZER: &str = "authorizer.class.name";
+const UNCLEAN_ELECTION: &str = "unclean.leader.election.enable";
 const ALLOW_EVERYONE: &str = "allow.everyone.if.no.acl.found";
 
 /// A setting in which brokers differ.
@@ -25,31 +26,40 @@ pub struct Difference {
     pub name: &'static str,
     /// The brokers by their value; `None` stands for the default.
     pub values: BTreeMap<Option<String>, Vec<BrokerId>>,
-    /// The value that all obey meanwhile, if they obey one.
-    pub in_force: Option<Option<String>>,
+    /// What all obey meanwhile of its [`agreement::family`], if they obey one value.
+    pub in_force: Option<Overrides>,
 }
 
 impl Difference {
-    /// The value that all brokers should get. That never turns a protection off, even if most brokers lack it.
+    /// The value that all brokers should get. That turns no protection off and replaces no value in force, even if most
+    /// brokers have another.
     pub fn advised(&self) -> Option<&str> {
         let protects = |value: &Option<String>| match self.name {
             AUTHORIZER => value.is_some(),
             ALLOW_EVERYONE => value.is_none(),
             _ => false,
         };
-        let rank =
-            |value: &Option<String>, count| (protects(value), count, self.in_force.as_ref() == Some(value));
+        let is_in_force = |value: &Option<String>| {
+            self.in_force.as_ref().is_some_and(|it| it.get(self.name) == value.as_ref())
+        };
+        let rank = |value, count| (protects(value), is_in_force(value), count);
         self.values.iter().max_by_key(|(value, ids)| rank(value, ids.len()))?.0.as_deref()
     }
 }
 
-/// The settings of a node with the cluster's values of the shared ones. A dedicated controller keeps its own.
+/// The settings of a node with the cluster's values of the shared ones.
 pub fn shared(image: &Image, config: &BrokerConfig) -> BrokerConfig {
-    let (mut files, own) = (Files::of(image), config.marked_in_file());
+    let (mut files, mut own) = (Files::of(image), config.marked_in_file());
     if config.roles().broker {
         files.brokers.insert(BrokerId(config.node_id()), Some(own.clone()));
     }
-    config.with_shared(&files.in_force().filter(|_| config.roles().broker).unwrap_or(own))
+    let Some(mut values) = files.in_force() else { return config.with_shared(&own) };
+    if !config.roles().broker {
+        // A dedicated controller's file counts where the brokers state nothing, but no loss that they do not show.
+        own.retain(|name, _| name != UNCLEAN_ELECTION && agreement::family(&values, name).is_empty());
+        values.extend(own);
+    }
+    config.with_shared(&values)
 }
 
 /// The records that go with the registration of a broker.
@@ -87,7 +97,7 @@ pub fn differences(image: &Image) -> Vec<Difference> {
         let needs_authorizer = [ALLOW_EVERYONE, "super.users"].contains(&row.name);
         for (id, file, own) in known.iter().filter(|it| !needs_authorizer || it.1.contains_key(AUTHORIZER)) {
             let altered = own.get(row.name).or(of_all.get(row.name));
-            is_altered |= altered.is_some();
+            is_altered |= [&**own, &*of_all].iter().any(|it| !agreement::family(it, row.name).is_empty());
             let value = altered.map_or_else(|| file.get(row.name).cloned(), |it| agreement::spelled(row, it));
             values.entry(value).or_default().push(*id);
         }
@@ -95,7 +105,7 @@ pub fn differences(image: &Image) -> Vec<Difference> {
         (values.len() > 1).then(|| Difference {
             name: row.name,
             values,
-            in_force: in_force.map(|it| it.get(row.name).cloned()),
+            in_force: in_force.map(|it| agreement::family(it, row.name)),
         })
     };
     agreement::rows().filter_map(difference).collect()
@@ -131,17 +141,18 @@ impl Files {
             .map(Option::as_ref)
             .collect::<Option<Vec<_>>>()
             .filter(|it| !it.is_empty())?;
-        let value = |name: &str| {
-            let count = |value| files.iter().filter(|it| it.get(name) == value).count();
+        let family = |name: &String| {
+            let each = Vec::from_iter(files.iter().map(|it| agreement::family(it, name)));
+            let count = |values| each.iter().filter(|it| *it == values).count();
             // Of equals, the last wins: that of the lowest id.
-            let usual = files.iter().rev().map(|it| it.get(name)).max_by_key(|it| count(*it))?;
+            let usual = each.iter().rev().max_by_key(|it| count(*it))?;
             match &self.before {
-                Some(before) if count(usual) < files.len() => before.get(name).cloned(),
-                _ => usual.cloned(),
+                Some(before) if count(usual) < files.len() => Some(agreement::family(before, name)),
+                _ => Some(usual.clone()),
             }
         };
         let names = BTreeSet::from_iter(files.iter().copied().chain(&self.before).flat_map(Overrides::keys));
-        Some(names.into_iter().filter_map(|name| Some((name.clone(), value(name)?))).collect())
+        Some(names.into_iter().filter_map(family).flatten().collect())
     }
 }
 
@@ -155,18 +166,18 @@ mod tests {
     use crate::Broker;
     use crate::records::TopicCreated;
 
-    const HOURS: &str = "log.retention.hours";
-
+    /// `hours` may name another setting before an equals sign.
     fn config(id: i32, hours: &str) -> BrokerConfig {
+        let (name, value) = hours.split_once('=').unwrap_or(("log.retention.hours", hours));
         BrokerConfig::new(
-            [("node.id".to_owned(), id.to_string()), (HOURS.to_owned(), hours.to_owned())].into(),
+            [("node.id".to_owned(), id.to_string()), (name.to_owned(), value.to_owned())].into(),
         )
         .unwrap()
     }
 
     /// Without `hours`, the broker is of an earlier release.
-    fn start(image: &Image, id: i32, hours: Option<&str>) -> Image {
-        let (index, incarnation) = (image.index() + 1, Uuid([image.index() as u8 + 1; 16]));
+    fn start(image: &Image, step: u8, id: i32, hours: Option<&str>) -> Image {
+        let (index, incarnation) = (step.into(), Uuid([step; 16]));
         let mut records = vec![Record::BrokerRegistered(Broker {
             id: BrokerId(id),
             epoch: crate::BrokerEpoch(0),
@@ -185,13 +196,14 @@ mod tests {
     }
 
     /// Starts these brokers in turn. Returns the hours that each obeys after its start, and what is advised at the end.
-    fn run(has_topic: bool, starts: &[(i32, Option<&str>)]) -> (Vec<i32>, Vec<Option<String>>) {
+    fn run(has_topic: bool, starts: &[(i32, Option<&str>)]) -> (Vec<i64>, Vec<Option<String>>) {
         let topic = Record::TopicCreated(TopicCreated { id: Uuid([9; 16]), name: "orders".to_owned() });
         let (mut image, mut obeyed) =
             (Image::default().with(1, &[topic][..usize::from(has_topic)]), Vec::new());
-        for &(id, hours) in starts {
-            image = start(&image, id, hours);
-            obeyed.extend(hours.map(|it| shared(&image, &config(id, it)).log_retention_hours()));
+        for (step, &(id, hours)) in (2..).zip(starts) {
+            image = start(&image, step, id, hours);
+            obeyed
+                .extend(hours.map(|it| shared(&image, &config(id, it)).retention_ms().div_euclid(3_600_000)));
         }
         (obeyed, differences(&image).iter().map(|it| it.advised().map(str::to_owned)).collect())
     }
@@ -200,12 +212,34 @@ mod tests {
     fn value_changes_when_all_brokers_have_it() {
         let (long, short) = (Some("-1"), Some("1"));
         let grows = [(1, long), (2, short), (3, short), (2, short)];
-        assert_eq!(run(true, &grows), (vec![-1; 4], vec![Some("1".to_owned())]));
+        assert_eq!(run(true, &grows), (vec![-1; 4], vec![Some("-1".to_owned())]));
+        let for_ever = Some("log.retention.ms=-1");
+        let other_unit =
+            [(1, for_ever), (2, for_ever), (1, Some("8760")), (2, Some("87600")), (2, Some("8760"))];
+        assert_eq!(run(true, &other_unit).0, [-1, -1, -1, -1, 8760]);
         let rolls = [(1, long), (2, long), (1, short), (2, short), (3, long)];
         assert_eq!(run(true, &rolls), (vec![-1, -1, -1, 1, 1], vec![Some("1".to_owned())]));
         assert_eq!(
             run(true, &[(1, long), (1, Some("168")), (2, Some(" 168"))]),
             (vec![-1, 168, 168], vec![])
+        );
+    }
+
+    #[test]
+    fn dedicated_controller_obeys_the_brokers_and_risks_no_records_by_its_own_file() {
+        let image = start(&Image::default(), 1, 1, Some("milena.balance.enable=false"));
+        let file = "node.id=9 process.roles=controller controller.quorum.voters=9@a:9093 listeners=CONTROLLER://:9093 \
+                    controller.listener.names=CONTROLLER unclean.leader.election.enable=true auto.leader.rebalance.enable=false";
+        let pairs =
+            file.split(' ').filter_map(|it| it.split_once('=')).map(|it| (it.0.to_owned(), it.1.to_owned()));
+        let config = shared(&image, &BrokerConfig::new(pairs.collect()).unwrap());
+        assert_eq!(
+            [
+                config.balance_enable(),
+                config.unclean_leader_election_enable(),
+                config.auto_leader_rebalance_enable()
+            ],
+            [false; 3]
         );
     }
 

@@ -14,6 +14,7 @@ mod elections;
 mod feature_levels;
 mod floor;
 mod leaders;
+mod listener_faults;
 mod longest_log;
 mod lost_ends;
 mod mirrors;

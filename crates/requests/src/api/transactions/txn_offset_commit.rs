@@ -33,7 +33,10 @@ pub(crate) async fn answer(
     let has_topic_ids = context.version >= 6;
     for topic in request.topics {
         let found = if has_topic_ids {
-            view.public_topic(PublicTopicId(topic.topic_id))
+            // Java's producer would repeat the id of a deleted topic for minutes. Its application has given only the name.
+            let (id, image) = (PublicTopicId(topic.topic_id), view.image());
+            let namesake = || view.topic(&image.deletion(image.to_stored(id))?.name);
+            view.public_topic(id).or_else(namesake)
         } else {
             view.topic(&topic.name)
         };
