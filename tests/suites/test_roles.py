@@ -146,12 +146,18 @@ def test_one_controller_and_one_broker_that_are_told_an_address_only(tmp_path):
 
 
 @pytest.mark.skipif(KIND == "apache", reason="the script that starts Apache Kafka gives its nodes both roles")
-def test_new_topics_get_the_controllers_defaults_unless_the_broker_has_its_own(tmp_path):
+def test_new_topics_get_the_controllers_defaults_unless_the_brokers_have_their_own(tmp_path):
     cluster = Isolated(tmp_path, brokers=4, controllers=1)
     cluster.controllers[101].settings |= {"num.partitions": "5", "default.replication.factor": "4"}
     cluster.brokers[2].settings["num.partitions"] = "3"
     with cluster:
-        for broker, partitions in ((1, 5), (2, 3)):
+        # The file of one broker changes nothing.
+        for broker, partitions in ((1, 5), (2, 5), (4, 3)):
+            for each in cluster.brokers.values() if partitions == 3 else ():
+                each.stop()
+                each.settings["num.partitions"] = "3"
+                each.start()
+                cluster.wait_all_alive()
             new = {"name": f"at-{broker}", "num_partitions": -1, "replication_factor": -1, "assignments": [], "configs": []}
             with Peer(cluster.brokers[broker].address) as peer:
                 made = peer.ask("CreateTopics", 5, topics=[new], timeout_ms=15_000, validate_only=False)["topics"][0]
