@@ -18,7 +18,7 @@ from harness.certificates import Authority
 from harness.cluster import Cluster, Isolated, Load, judged
 from harness.commands import run
 from harness.drivers import BY_NAME, await_line
-from harness.mirrors import EARLIEST, create, offset, write
+from harness.mirrors import EARLIEST, create, offset, settings_of, write
 from harness.monitoring import PATIENT, findings, milena, milena_json, problems, tool
 from harness.waiting import until
 from test_balance import QUICK
@@ -445,6 +445,22 @@ def test_broker_that_advertises_the_address_of_another_gets_no_share(tmp_path: P
         with new:
             until(lambda: leaders() == {1, 2})
             assert findings(first, "shared-address") == []
+
+
+@pytest.mark.full
+def test_doctor_advises_the_retention_in_force_where_no_file_has_it_any_more(tmp_path: Path) -> None:
+    with Cluster(tmp_path, PATIENT | {"log.retention.ms": "-1"}, count=2, voters=1) as cluster:
+        cluster.create("orders", replication=2)
+        for broker, edit in zip(
+            cluster.brokers.values(), ("log.retention.hours", "log.retention.minutes"), strict=True
+        ):
+            del broker.settings["log.retention.ms"]
+            broker.settings |= {edit: "600", "log.cleaner.min.compaction.lag.ms": "5"}
+            roll(cluster, broker, "orders")
+        fixes = [it["fix"] for it in findings(broker, "different-settings")]
+        assert len(fixes) == 2 and all(it.startswith("log.retention.ms=-1 on every broker, without") for it in fixes)
+        kept = {"retention.ms": "-1", "min.compaction.lag.ms": "0"}
+        assert settings_of(broker, "orders", *kept) == kept
 
 
 def test_file_of_one_broker_changes_no_topic_and_no_group_until_all_have_it(tmp_path: Path) -> None:

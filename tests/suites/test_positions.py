@@ -25,6 +25,7 @@ from harness.waiting import LIMIT, until
 
 pytestmark = pytest.mark.skipif(KIND == "apache", reason="Apache Kafka's groups skip such records")
 
+UNKNOWN_MEMBER_ID = 25
 CLIENTS = ["confluent-kafka", "confluent-kafka-848", "java", "java-848", "kafka-python", "aiokafka"]
 EAGER = {
     "log.retention.check.interval.ms": "200",
@@ -225,6 +226,39 @@ def test_member_that_keeps_its_position_and_has_no_offset_reads_a_topic_that_is_
         create(node, topic)
         write(node, topic, "c", "d", "e")
         until(poll, meets=lambda it: {b"c", b"d", b"e"} <= set(it))
+
+
+def test_member_that_has_joined_again_commits_in_a_transaction_only_after_it_has_fetched(
+    node: Broker, topic: str
+) -> None:
+    """As Java's consumer does in the background, while its application works on records of the deleted topic."""
+
+    def join() -> int:
+        fields = {"group_id": topic, "member_id": "m", "subscribed_topic_names": [topic], "topic_partitions": []}
+        answer = member.ask("ConsumerGroupHeartbeat", 1, member_epoch=0, rebalance_timeout_ms=60_000, **fields)
+        return answer["member_epoch"] if answer["error_code"] == 0 else 0
+
+    def commit(epoch: int) -> int:
+        offsets = [{"name": topic, "partitions": [{"partition_index": 0, "committed_offset": 1}]}]
+        fields = {"group_id": topic, "member_id": "m", "generation_id": epoch, "topics": offsets}
+        return producer.ask("TxnOffsetCommit", 5, **identity, **fields)["topics"][0]["partitions"][0]["error_code"]
+
+    def members() -> list[object]:
+        return member.ask("ConsumerGroupDescribe", 1, group_ids=[topic])["groups"][0]["members"]
+
+    create(node, topic)
+    write(node, topic, "a", **{"linger.ms": 0})
+    mirrors.commit(node, topic, topic, 0)
+    with wire.Peer(node.address) as member, wire.Peer(node.address) as producer:
+        begun = producer.ask("InitProducerId", 4, transactional_id=topic, transaction_timeout_ms=60_000)
+        identity = {"transactional_id": topic} | {key: begun[key] for key in ("producer_id", "producer_epoch")}
+        assert commit(until(join)) == 0
+        tool(node, f"topic delete {topic}")
+        create(node, topic)
+        until(lambda: not members())
+        assert commit(epoch := until(join)) == UNKNOWN_MEMBER_ID
+        assert mirrors.committed(node, topic, topic)[0] == 0
+        assert commit(epoch) == 0
 
 
 def test_another_reader_of_the_same_host_gives_a_paused_member_no_start(node: Broker, topic: str) -> None:

@@ -7,6 +7,9 @@ const STATED: [&str; 3] = ["default.replication.factor", "min.insync.replicas", 
 /// A mixture of old and new values of these could remove what either keeps.
 const FAMILIES: [&[&str]; 2] = [
     &[
+        "log.cleaner.delete.retention.ms",
+        "log.cleaner.max.compaction.lag.ms",
+        "log.cleaner.min.compaction.lag.ms",
         "log.cleanup.policy",
         "log.retention.bytes",
         "log.retention.hours",

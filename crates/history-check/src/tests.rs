@@ -323,6 +323,7 @@ fn transaction_is_whole_if_any_part_of_it_was_shown() {
             within(send(2, acked(2, 1))),
             send(3, acked(3, 1)),
             commit(10, 1, 5, acked(0, 1)),
+            commit(40, 2, 7, Outcome::Refused { code: "CONCURRENT_TRANSACTIONS".into() }),
             within(commit(50, 2, 7, acked(0, 1))),
             fetched(60, Some(5)),
             Event::Transaction(Transaction { began: 100, ended: 105, transaction: 1, settled }),

@@ -35,8 +35,6 @@ pub(crate) struct Transactions {
 impl Transactions {
     pub(crate) fn of(history: &History) -> Self {
         let mut all = Self::default();
-        // By group, partition and offset: its transaction, if all commits of it are of the same one.
-        let mut of_offset = HashMap::<_, Option<u64>>::new();
         for event in &history.events {
             match event {
                 Event::Transaction(it) => {
@@ -48,12 +46,17 @@ impl Transactions {
                     all.ended.insert(it.transaction, Ended { asked: it.began, fate });
                 }
                 Event::Send(it) => all.of_value.extend(it.transaction.map(|number| (it.value, number))),
-                Event::Commit(it) => {
-                    let known =
-                        of_offset.entry((&it.group, &it.partition, it.offset)).or_insert(it.transaction);
-                    *known = known.filter(|known| Some(*known) == it.transaction);
-                }
                 _ => {}
+            }
+        }
+        // By group, partition and offset: its transaction, if all commits that can have set it are of the same one.
+        let mut of_offset = HashMap::<_, Option<u64>>::new();
+        for event in &history.events {
+            if let Event::Commit(it) = event
+                && !matches!(all.effect(it).outcome, Outcome::Refused { .. })
+            {
+                let known = of_offset.entry((&it.group, &it.partition, it.offset)).or_insert(it.transaction);
+                *known = known.filter(|known| Some(*known) == it.transaction);
             }
         }
         for event in &history.events {

@@ -13,7 +13,7 @@ use milena_metadata::{Image, ListenerFaultKind};
 use milena_peer::security::Mode;
 use milena_replica_manager::spare_space::SpareSpace;
 use milena_reports::verification::{STATES_DIFFER, ScrubReport};
-use milena_reports::words::{listed, some_of};
+use milena_reports::words::some_of;
 use milena_reports::{DirReport, HostReport, ListenerFinding, StorageReport};
 use milena_requests::api::services::Services;
 use milena_server_common::events::log_lines;
@@ -87,8 +87,17 @@ fn describe(difference: &Difference, image: &Image) -> (String, String) {
     let advised = difference.advised();
     let mut fix = advised.map_or(format!("remove {name}"), |it| format!("{name}={it}")) + " on every broker";
     if let Some(in_force) = in_force {
-        let stated = listed(in_force.iter().map(|(name, value)| format!("{name}={value}")));
+        let stated = in_force
+            .iter()
+            .map(|(name, value)| format!("{name}={value}"))
+            .reduce(|all, it| format!("{all} and {it}"));
         problem += &format!("; until they agree, all keep {}", stated.as_deref().unwrap_or("the default"));
+        // Removing only this one could leave the default in place of a related setting.
+        if let Some(stated) = stated {
+            let without =
+                if in_force.contains_key(*name) { String::new() } else { format!(", without {name}") };
+            fix = format!("{stated} on every broker{without}");
+        }
         fix += ", unless you are changing it";
     }
     let others = values.iter().filter(|it| it.0.as_deref() != advised).flat_map(|it| it.1);

@@ -24,7 +24,8 @@ pub(super) fn check_commit(
     })
 }
 
-/// The consumer fetches its offsets on another connection. A member is fenced by its generation.
+/// The consumer fetches its offsets on another connection. A member that has done so is fenced by its generation.
+/// Before that it can have a new one, as Java joins again in the background.
 pub(crate) fn check_transaction(
     caller: &Caller,
     (coordination, view): (&Coordination, &View),
@@ -33,13 +34,14 @@ pub(crate) fn check_transaction(
     let latest_loss = coordination.known().latest_loss(&commit.group);
     let source =
         caller.session.commits.source(&commit.group, latest_loss, (&commit.member_id, commit.generation));
-    check(
-        caller,
-        (coordination, view),
-        (&commit.group, &mut commit.offsets),
-        Some(source).filter(|it| !it.is_member),
-        |it| coordination.was_fetched(&commit.group, it),
-    )
+    let was_fetched = |it| coordination.was_fetched(&commit.group, it);
+    let lacks_fetch = |it: &OffsetToCommit| {
+        let restore = coordination.known().restore_of(&commit.group, it.topic_id, it.partition);
+        restore.is_some_and(|restore| !was_fetched((restore, it.partition)))
+    };
+    let source = Some(source)
+        .filter(|it| !it.is_member || (latest_loss > 0 && commit.offsets.iter().any(lacks_fetch)));
+    check(caller, (coordination, view), (&commit.group, &mut commit.offsets), source, was_fetched)
 }
 
 /// Removes a member whose commit was refused. It joins under a new id, and the group would wait for the old one.
