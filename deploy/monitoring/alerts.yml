@@ -115,11 +115,13 @@ groups:
         annotations:
           summary: "A disk of {{ $labels.instance }} is nearly full."
           action: "Enlarge the volume, or lower the retention of the largest topics."
+      # The broker may not answer the scraper meanwhile, so the controller's report counts too.
       - alert: MilenaDiskStandsStill
         expr: milena_disk_standstill_seconds > 5
+          or max by (kafka_cluster, id) (milena_broker_condition{condition="disk-stands-still"})
         labels: {severity: warning}
         annotations:
-          summary: "A disk of {{ $labels.instance }} finishes no write."
+          summary: "A disk of broker {{ or $labels.instance $labels.id }} finishes no write."
           action: "Check the device. Other brokers take over after milena.disk.stall.timeout.ms."
       - alert: MilenaDirectoryFailed
         expr: kafka_log_logmanager_offlinelogdirectorycount > 0

@@ -107,21 +107,25 @@ def test_disk_that_fills(tmp_path):
 
 
 def test_disk_that_stands_still_and_fails(tmp_path):
-    """A broker without a port for other nodes does not watch its disks. It then gives the scraper no answer."""
-    broker = with_http(Cluster(tmp_path, count=1).brokers[1])
-    second, image = tmp_path / "second", tmp_path / "image"
+    cluster = all_with_http(Cluster(tmp_path, PATIENT))
+    broker, second, image = cluster.brokers[3], tmp_path / "second", tmp_path / "image"
     broker.settings["log.dirs"] = f"{broker.data},{second}"
-    with disks.ext4_disk(image, second, 1024 * MEBIBYTE), broker, watching(tmp_path, broker) as alerts:
-        create(broker, "orders", 2)
+    disk = disks.ext4_disk(image, second, 1024 * MEBIBYTE)
+    with disk, cluster, watching(tmp_path, *cluster.brokers.values()) as alerts:
+        cluster.create("orders", assignment=[[3, 1, 2]] * 2)
         producer = Producer({"bootstrap.servers": broker.address, "log_level": 0})
 
         def produce():
             for partition in range(2):
                 producer.produce("orders", b"record", partition=partition)
 
+        def is_reported_by_another():
+            return alerts.query('ALERTS{alertname="MilenaDiskStandsStill",id="3"}')
+
         with disks.held_still([second]):
             produce()
             alerts.fires("MilenaDiskStandsStill")
+            until(is_reported_by_another)
         assert producer.flush(LIMIT) == 0
         run("mount", "-o", "remount,abort", second)
         produce()
