@@ -17,7 +17,7 @@ use super::{check, live_brokers};
 /// The longest wait for one broker. Reports are needed most while one hangs.
 pub const TIMEOUT: Duration = Duration::from_secs(8);
 /// The error for a broker that does not know a query.
-pub(crate) const UNKNOWN_QUERY: &str = "it runs an earlier release of Milena, or another Kafka";
+pub const UNKNOWN_QUERY: &str = "it runs an earlier release of Milena, or another Kafka";
 
 /// The report of each of `brokers`, or why there is none.
 pub async fn ask<T: DeserializeOwned>(

@@ -75,6 +75,11 @@ impl ExplainArgs {
             entries.insert(entry);
         }
         let answers = reports::ask::<HostReport>(client, &live_brokers(client), &ReportQuery::Host).await;
+        let unknown =
+            answers.values().find_map(|it| it.as_ref().err().filter(|it| *it != reports::UNKNOWN_QUERY));
+        if let Some(why) = unknown.filter(|_| answers.values().all(Result::is_err)) {
+            return Err(Failure::new(format!("no broker has said who the first user is: {why}. Try again")));
+        }
         if let Some(name) = answers.values().flatten().find_map(|it| it.first_user.as_ref()) {
             entries.set_first_user(&Principal::user(name));
         }
