@@ -198,7 +198,8 @@ impl Applier {
             return Vec::new();
         }
         let before = Arc::clone(&self.settings.broker());
-        let has_new_defaults = self.apply_settings(&image);
+        let concerns_settings = !(delta.configs.is_empty() && delta.brokers.is_empty());
+        let has_new_defaults = concerns_settings && self.apply_settings(&image);
         if has_new_defaults {
             log_shared_settings(&before, &self.settings.broker());
         }
