@@ -21,6 +21,7 @@ pytestmark = pytest.mark.skipif(KIND == "apache", reason="Apache Kafka's groups 
 
 # The log has these many records before the loss, after it, and at the end of a test.
 READ, KEPT, END = 20, 10, 25
+COORDINATOR_LOAD_IN_PROGRESS, COORDINATOR_NOT_AVAILABLE, NOT_COORDINATOR = 14, 15, 16
 SEGMENT = "t-0/00000000000000000000.log"
 
 
@@ -305,6 +306,56 @@ def test_producers_go_on_without_a_coordinator_and_a_crash_forgets_no_loss(tmp_p
         first.kill()
         cluster.make_whole()
         assert committed(cluster, "g") == KEPT
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("in_transaction", [False, True])
+def test_offset_of_a_new_record_is_not_lowered_by_a_late_coordinator(tmp_path, in_transaction):
+    with Isolated(tmp_path, PATIENT, controllers=1) as cluster:
+        first, second = cluster.brokers[1], cluster.brokers[2]
+        cluster.create("t", assignment=[[1]])
+        write(first, 0, KEPT)
+        until(lambda: coordinators(first) == [1, 2, 3])
+        commit(cluster, "g", KEPT)
+        asked = {
+            "group_id": "g",
+            "topics": [{"name": "t", "partitions": [{"partition_index": 0, "committed_offset": END}]}],
+        }
+        producer = {"transactional_id": "x"}
+
+        def ask(api, version, **fields):
+            return cluster.ask(api, version, to=cluster.coordinator("g"), **fields)
+
+        def commit_code():
+            answer = (
+                ask("TxnOffsetCommit", 5, **producer, **asked) if in_transaction else ask("OffsetCommit", 7, **asked)
+            )
+            return answer["topics"][0]["partitions"][0]["error_code"]
+
+        given = until(
+            lambda: ask("InitProducerId", 4, **producer, transaction_timeout_ms=600_000),
+            meets=lambda it: it["error_code"] == 0,
+        )
+        producer |= {"producer_id": given["producer_id"], "producer_epoch": given["producer_epoch"]}
+        for broker in cluster.brokers.values():
+            broker.kill()
+        (first.data / "running").unlink()
+        first.start()
+        write(first, KEPT, END)
+        # Two brokers elect a coordinator, which lowers nothing without the controller.
+        with paused(first.process):
+            second.start()
+            cluster.controllers[101].process.send_signal(signal.SIGSTOP)
+        with paused(cluster.controllers[101].process):
+            early = until(
+                commit_code, meets=lambda it: it not in (COORDINATOR_NOT_AVAILABLE, NOT_COORDINATOR), ignoring=OSError
+            )
+        committed(cluster, "g")
+        if early != 0:
+            until(commit_code, meets=lambda it: it == 0, ignoring=OSError)
+        if in_transaction:
+            until(lambda: ask("EndTxn", 5, **producer, committed=True), meets=lambda it: it["error_code"] == 0)
+        assert (committed(cluster, "g"), early) == (END, COORDINATOR_LOAD_IN_PROGRESS)
 
 
 @pytest.mark.parametrize("start", [0, READ], ids=["progress", "chosen-start"])

@@ -1,7 +1,8 @@
 //! Keeps groups from skipping records, as the metadata notes it: lowers their offsets in logs that have lost their ends, and
 //! marks them after a restored topic has replaced another.
 //!
-//! A note stays until all is done, so the next coordinator repeats what this one has begun. OffsetFetch waits for that.
+//! A note stays until all is done, so the next coordinator repeats what this one has begun. OffsetFetch waits for that, and
+//! so do commits beyond a noted end.
 
 use std::convert::Infallible;
 use std::time::Duration;
@@ -80,7 +81,7 @@ impl Lowering {
             ends.add((TopicId(topic.0), name), index, leader_epoch.0, end.0);
         }
         self.lower(&ends).await?;
-        // A member that joins from now on gets the lower offsets. The others may commit until they are removed.
+        // A member that joins from now on gets the lower offsets. Commits of the others may have been under way.
         let (lost, cause) = (ends.clone(), "a log that they read may have lost its end");
         let catalog = self.catalogs.clone().current();
         let removals = move |groups: &_| lost.removals(groups, &*catalog);

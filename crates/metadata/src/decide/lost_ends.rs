@@ -32,6 +32,11 @@ impl Image {
     pub fn lost_ends(&self) -> impl Iterator<Item = LostEnd> {
         self.lost_ends.values().copied()
     }
+
+    /// That of one partition.
+    pub fn lost_end(&self, topic: Uuid, index: i32) -> Option<&LostEnd> {
+        self.lost_ends.get(&(topic, index))
+    }
 }
 
 /// Adds to a decision about a fenced broker: it recovers those partitions that wait for it alone, and whose logs it `doubts`.
@@ -76,7 +81,7 @@ pub fn note(image: &Image, records: &[Record], end_of: impl Fn(Uuid, i32) -> Opt
         let serves = partition.leader.is_some() && !partition.recovering && !is_mirrored(image, *topic);
         let end = end_of(*topic, *index).filter(|_| serves)?;
         // The coordinator may not have handled an earlier loss.
-        let end = image.lost_ends.get(&(*topic, *index)).map_or(end, |earlier| earlier.end.min(end));
+        let end = image.lost_end(*topic, *index).map_or(end, |earlier| earlier.end.min(end));
         Some(
             NoteSet::LostEnd(LostEnd {
                 topic: *topic,
@@ -92,7 +97,7 @@ pub fn note(image: &Image, records: &[Record], end_of: impl Fn(Uuid, i32) -> Opt
 
 /// Removes the notes of handled losses, unless their logs have lost records again.
 pub fn forget(image: &Image, handled: &[LostEnd]) -> Decision<()> {
-    let unchanged = handled.iter().filter(|it| image.lost_ends.get(&(it.topic, it.index)) == Some(it));
+    let unchanged = handled.iter().filter(|it| image.lost_end(it.topic, it.index) == Some(it));
     let records = unchanged.map(|it| NoteSet::LostEndHandled { topic: it.topic, index: it.index }.into());
     Decision { records: records.collect(), answer: () }
 }

@@ -10,6 +10,7 @@ pub(crate) mod heartbeat;
 pub(crate) mod join_group;
 pub(crate) mod leave_group;
 pub(crate) mod list_groups;
+pub(crate) mod lowering;
 pub(crate) mod offset_changes;
 pub(crate) mod offset_commit;
 pub(crate) mod offset_delete;

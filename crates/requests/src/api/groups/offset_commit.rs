@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use milena_cluster::Cluster;
 use milena_coordinators::error_codes::group_code;
 use milena_coordinators::groups::Coordination;
 use milena_group::{CommitOffsets, OffsetToCommit, Refusal};
@@ -16,15 +17,16 @@ use milena_wire::offset_commit::{
 
 use crate::api::context::{Caller, Context};
 use crate::api::groups::offset_changes::OffsetChanges;
-use crate::api::groups::{refused_as_new, replaced_topics};
+use crate::api::groups::{lowering, refused_as_new, replaced_topics};
 use crate::quotas::users::PAUSE_MS;
 
 /// Commits the offsets of existing partitions; the others get an error code.
 pub(crate) async fn answer(
-    context: Context<(Coordination, Arc<View>, OffsetChanges)>,
+    context: Context<(Coordination, Arc<Cluster>, OffsetChanges)>,
     request: OffsetCommitRequest,
 ) -> OffsetCommitResponse {
-    let (coordination, view, changes) = &context.parts;
+    let (coordination, cluster, changes) = &context.parts;
+    let view = &*cluster.view;
     let (mut topics, mut offsets, mut slots) = (Vec::new(), Vec::new(), Vec::new());
     for topic in request.topics {
         let found = resolve(view, &context, &topic);
@@ -77,7 +79,9 @@ pub(crate) async fn answer(
             offsets,
         };
         let (history, is_member) = (&context.session.commits, commit.generation >= 0);
-        let mut checked = replaced_topics::check_commit(&context, (coordination, view), &mut commit);
+        let waited = lowering::before_commit((coordination, cluster), &commit.offsets).await;
+        let mut checked =
+            waited.and_then(|()| replaced_topics::check_commit(&context, (coordination, view), &mut commit));
         if checked.is_ok() && !is_member {
             checked = history.check_positions(&coordination.known(), &mut commit);
         }
@@ -89,7 +93,7 @@ pub(crate) async fn answer(
                 outcome
             }
             Err(refusal) => {
-                if is_member {
+                if is_member && waited.is_ok() {
                     replaced_topics::remove_member(&context, (coordination, view), commit).await;
                 }
                 Err(refusal)

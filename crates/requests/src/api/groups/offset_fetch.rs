@@ -10,12 +10,12 @@
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::time::Duration;
 
+use milena_cluster::Cluster;
 use milena_coordinators::error_codes::group_code;
 use milena_coordinators::groups::{Coordination, Starts};
 use milena_group::{Committed, Groups, PartitionSet, Refusal, TopicId};
-use milena_metadata::PublicTopicId;
+use milena_metadata::{Image, PublicTopicId};
 use milena_server_common::view::View;
 use milena_wire::offset_fetch::{
     OffsetFetchRequest, OffsetFetchRequestGroup, OffsetFetchRequestTopic, OffsetFetchRequestTopics,
@@ -25,25 +25,15 @@ use milena_wire::offset_fetch::{
 use milena_wire::{ErrorCode, Uuid};
 
 use crate::api::context::{Caller, Context};
-use crate::api::groups::absent_offsets;
+use crate::api::groups::{absent_offsets, lowering};
 
-/// Longest wait for the lowering of offsets after a log has lost its end.
-const LOWERING_WAIT: Duration = Duration::from_secs(2);
-
-type Parts = (Coordination, Arc<View>, Arc<Starts>);
+type Parts = (Coordination, Arc<Cluster>, Arc<Starts>);
 
 /// Handles one or several groups; older versions have a single group in other fields.
 pub(crate) async fn answer(context: Context<Parts>, request: OffsetFetchRequest) -> OffsetFetchResponse {
-    let (coordination, view, _) = &context.parts;
-    if awaits_lowering(view, &request) {
-        let mut indexes = view.indexes();
-        let lowered = indexes.wait_for(|_| !awaits_lowering(view, &request));
-        if tokio::time::timeout(LOWERING_WAIT, lowered).await.is_err() {
-            let is_coordinator = coordination.read().await.is_ok();
-            let code =
-                if is_coordinator { ErrorCode::CoordinatorLoadInProgress } else { ErrorCode::NotCoordinator };
-            return failed(&context, &request, code);
-        }
+    let (coordination, cluster, _) = &context.parts;
+    if let Err(refusal) = lowering::wait((coordination, cluster), |it| awaits_lowering(it, &request)).await {
+        return failed(&context, &request, group_code(refusal));
     }
     let older = (context.version < 8).then(|| {
         let topic = |it: &OffsetFetchRequestTopic| OffsetFetchRequestTopics {
@@ -68,7 +58,8 @@ async fn all_groups(
     asked: &[OffsetFetchRequestGroup],
     stable: bool,
 ) -> Result<Vec<OffsetFetchResponseGroup>, Refusal> {
-    let (coordination, view, starts) = &context.parts;
+    let (coordination, cluster, starts) = &context.parts;
+    let view = &cluster.view;
     let read = |groups: &Groups, asked: &OffsetFetchRequestGroup, starts: PartitionSet| {
         context.session.commits.note_fetch(&asked.group_id, groups.latest_loss(&asked.group_id));
         let reading =
@@ -92,8 +83,7 @@ async fn all_groups(
 }
 
 /// Whether the request may ask for a topic whose offsets the coordinator has yet to correct, after a loss or a restore.
-fn awaits_lowering(view: &View, request: &OffsetFetchRequest) -> bool {
-    let image = view.image();
+fn awaits_lowering(image: &Image, request: &OffsetFetchRequest) -> bool {
     let ids = BTreeSet::from_iter(
         image.lost_ends().map(|it| it.topic).chain(image.replacements().map(|it| it.topic)),
     );

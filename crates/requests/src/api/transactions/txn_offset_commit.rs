@@ -5,13 +5,12 @@
 
 use std::sync::Arc;
 
+use milena_cluster::Cluster;
 use milena_coordinators::error_codes::group_code;
 use milena_coordinators::groups::Coordination;
 use milena_coordinators::transactions::TransactionCoordinator;
 use milena_group::{CommitInTransaction, OffsetToCommit, TopicId};
 use milena_metadata::PublicTopicId;
-use milena_server_common::settings::Settings;
-use milena_server_common::view::View;
 use milena_wire::ErrorCode;
 use milena_wire::txn_offset_commit::{
     TxnOffsetCommitRequest, TxnOffsetCommitResponse, TxnOffsetCommitResponsePartition,
@@ -19,16 +18,17 @@ use milena_wire::txn_offset_commit::{
 };
 
 use crate::api::context::Context;
-use crate::api::groups::{refused_as_new, replaced_topics};
+use crate::api::groups::{lowering, refused_as_new, replaced_topics};
 
-type Parts = ((TransactionCoordinator, Coordination), Arc<View>, Arc<Settings>);
+type Parts = (TransactionCoordinator, Coordination, Arc<Cluster>);
 
 /// Commits the offsets of existing partitions; the others get an error code.
 pub(crate) async fn answer(
     context: Context<Parts>,
     request: TxnOffsetCommitRequest,
 ) -> TxnOffsetCommitResponse {
-    let ((coordinator, groups), view, settings) = &context.parts;
+    let (coordinator, groups, cluster) = &context.parts;
+    let view = &*cluster.view;
     let (mut topics, mut offsets, mut slots) = (Vec::new(), Vec::new(), Vec::new());
     let has_topic_ids = context.version >= 6;
     for topic in request.topics {
@@ -80,10 +80,12 @@ pub(crate) async fn answer(
         Ok(Vec::new())
     } else if commit.generation < 0 && refused_as_new(&context, groups, &commit.group).is_some() {
         Err(ErrorCode::PolicyViolation)
+    } else if let Err(refusal) = lowering::before_commit((groups, cluster), &commit.offsets).await {
+        Err(group_code(refusal))
     } else if let Err(refusal) = replaced_topics::check_transaction(&context, (groups, view), &mut commit) {
         Err(group_code(refusal))
     } else {
-        let longest = settings.broker().offset_metadata_max_bytes().max(0) as usize;
+        let longest = cluster.settings().offset_metadata_max_bytes().max(0) as usize;
         let id = request.transactional_id.to_string();
         coordinator.commit_offsets(id, commit, context.version >= 5, longest).await
     };
