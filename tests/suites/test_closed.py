@@ -253,6 +253,13 @@ def test_first_user_closes_nothing_that_is_open_to_everyone(tmp_path: Path) -> N
         assert "AUTHORIZATION" in milena(broker, "produce", "orders", stdin="a\n", code=1).stderr
 
 
+def test_explanation_needs_no_particular_broker(tmp_path: Path) -> None:
+    with Cluster(tmp_path, TRUSTING) as cluster:
+        cluster.brokers[1].kill()
+        asked = ("security", "explain", "shop", "read", "topic:orders", "--timeout", "2s")
+        assert milena_json(cluster.brokers[2], *asked)["allowed"] is False
+
+
 def transact(settings: dict[str, object], ends: threading.Event) -> int:
     """Commits one record after the other. Any error is raised."""
     producer = confluent_kafka.Producer(settings | {"transactional.id": "shop", "log_level": 0})

@@ -10,8 +10,9 @@ use milena_wire::incremental_alter_configs::{
     AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,
 };
 use milena_wire::list_config_resources::ListConfigResourcesRequest;
+use tokio::task::JoinSet;
 
-use super::check;
+use super::{check, live_brokers};
 
 /// What a configuration belongs to. The discriminants are the protocol's.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -147,6 +148,23 @@ pub async fn describe_keys(
         Ok(result.configs.iter().map(entry).collect())
     };
     Ok(names.iter().map(entries).collect())
+}
+
+/// The settings of the broker that answers first. The metadata names a broker for some seconds after its end.
+pub async fn of_any_broker(client: &Client) -> Result<Vec<Entry>, Error> {
+    let ask = |id: i32| {
+        let client = client.clone();
+        async move { describe(&client, Kind::Broker, &[id.to_string()], false).await?.remove(0) }
+    };
+    let mut asked = JoinSet::from_iter(live_brokers(client).into_iter().map(ask));
+    let mut answer = Ok(Vec::new());
+    while let Some(next) = asked.join_next().await {
+        answer = next.expect("the task is not cancelled");
+        if answer.is_ok() {
+            break;
+        }
+    }
+    answer
 }
 
 /// The broker to ask: a broker's own configuration comes from that broker, all others from any.

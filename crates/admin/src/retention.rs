@@ -51,7 +51,7 @@ async fn losses(client: &Client, kind: Kind, name: &str, changes: &[Change]) -> 
     };
     let names = Vec::from_iter(topics.iter().map(|it| it.name.clone()));
     let defaults = match changes.iter().any(|it| matches!(it, Change::Unset(_))) {
-        true => broker_settings(client).await?,
+        true => configs::of_any_broker(client).await?,
         false => Vec::new(),
     };
     // Without the right to this report, or on another kind of broker, there are none.
@@ -167,11 +167,6 @@ pub fn inherited(name: &str, broker: &[Entry], is_dynamic: bool) -> Option<Strin
         Some(text.parse().map_or(text, |number| it.unit.convert(number).to_string()))
     });
     converted.or(row.default.map(str::to_owned))
-}
-
-async fn broker_settings(client: &Client) -> Result<Vec<Entry>, Error> {
-    let any = Vec::from_iter(live_brokers(client).first().map(i32::to_string));
-    configs::describe(client, Kind::Broker, &any, false).await?.pop().unwrap_or(Ok(Vec::new()))
 }
 
 fn key(kind: Kind, (of_topic, of_broker): (&'static str, &'static str)) -> &'static str {

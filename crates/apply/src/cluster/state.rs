@@ -128,9 +128,8 @@ pub(super) async fn broker_settings(
     client: &Client,
     names: &[&str],
 ) -> Result<milena_config::Overrides, Error> {
-    let broker = Vec::from_iter(milena_admin::live_brokers(client).first().map(i32::to_string));
-    let mut found = configs::describe_keys(client, Kind::Broker, &broker, Some(names), false).await?;
-    Ok(found.pop().transpose()?.into_iter().flatten().filter_map(|it| Some((it.name, it.value?))).collect())
+    let named = configs::of_any_broker(client).await?.into_iter().filter(|it| names.contains(&&*it.name));
+    Ok(named.filter_map(|it| Some((it.name, it.value?))).collect())
 }
 
 /// Whether this is the user's password. No request returns what a broker keeps of one, so only a login can tell.

@@ -157,9 +157,7 @@ struct Settings {
 
 impl Settings {
     async fn of(client: &Client) -> Outcome<Self> {
-        let broker: Vec<String> = live_brokers(client).first().map(i32::to_string).into_iter().collect();
-        let described = configs::describe(client, configs::Kind::Broker, &broker, false).await?;
-        let entries = described.into_iter().next().transpose()?.unwrap_or_default();
+        let entries = configs::of_any_broker(client).await?;
         let find = |name: &str| {
             let entry = entries.iter().find(|entry| entry.name == name);
             entry.and_then(|entry| entry.value.clone()).unwrap_or_default()
