@@ -16,6 +16,7 @@ from harness.monitoring import PATIENT, milena, milena_json
 from harness.share_groups import ShareGroup
 from harness.subscribers import Subscribers
 from harness.waiting import LIMIT, until
+from harness.wire import Peer
 
 pytestmark = pytest.mark.skipif(KIND == "apache", reason="Apache Kafka's groups skip such records")
 
@@ -356,6 +357,24 @@ def test_offset_of_a_new_record_is_not_lowered_by_a_late_coordinator(tmp_path, i
         if in_transaction:
             until(lambda: ask("EndTxn", 5, **producer, committed=True), meets=lambda it: it["error_code"] == 0)
         assert (committed(cluster, "g"), early) == (END, COORDINATOR_LOAD_IN_PROGRESS)
+
+
+@pytest.mark.full
+def test_commits_for_a_partition_without_a_leader_keep_their_order(tmp_path):
+    """Each waits for the latest metadata, which may have a leader and the note of its loss."""
+    with Isolated(tmp_path, PATIENT, brokers=2, controllers=1) as cluster:
+        commit_to = cluster.coordinator("g")
+        (other,) = cluster.brokers.keys() - {commit_to}
+        cluster.create("t", assignment=[[other]])
+        cluster.brokers[other].stop()
+        with Peer(cluster.brokers[commit_to].address) as peer:
+            for end in range(50, 1001, 50):
+                for offset in range(end - 49, end + 1):
+                    topics = [{"name": "t", "partitions": [{"partition_index": 0, "committed_offset": offset}]}]
+                    peer.send("OffsetCommit", 7, group_id="g", topics=topics)
+                for _ in range(50):
+                    peer.frame()
+                assert committed(cluster, "g") == end
 
 
 @pytest.mark.parametrize("start", [0, READ], ids=["progress", "chosen-start"])

@@ -13,7 +13,7 @@ from pathlib import Path
 import kafka
 import pytest
 from confluent_kafka import Consumer, Producer, TopicPartition
-from confluent_kafka.admin import AdminClient, ConfigResource
+from confluent_kafka.admin import AdminClient, ConfigResource, NewTopic
 from harness import mirrors, tiers, wire
 from harness.broker import KIND, Broker
 from harness.cluster import Cluster
@@ -25,6 +25,7 @@ from harness.waiting import LIMIT, until
 
 pytestmark = pytest.mark.skipif(KIND == "apache", reason="Apache Kafka's groups skip such records")
 
+UNKNOWN_TOPIC_OR_PARTITION = 3
 UNKNOWN_MEMBER_ID = 25
 CLIENTS = ["confluent-kafka", "confluent-kafka-848", "java", "java-848", "kafka-python", "aiokafka"]
 EAGER = {
@@ -259,6 +260,36 @@ def test_member_that_has_joined_again_commits_in_a_transaction_only_after_it_has
         assert commit(epoch := until(join)) == UNKNOWN_MEMBER_ID
         assert mirrors.committed(node, topic, topic)[0] == 0
         assert commit(epoch) == 0
+
+
+def test_transaction_that_repeats_its_offsets_commits_none_to_a_topic_that_is_created_again(
+    node: Broker, topic: str
+) -> None:
+    """Java's producer repeats the request while the topic is missing, so it can arrive before the member is removed."""
+
+    def attempt(name: str, member: wire.Peer, producer: wire.Peer, admin: AdminClient) -> int:
+        create(node, name)
+        mirrors.commit(node, name, name, 0)
+        fields = {"group_id": name, "member_id": "m"}
+        asked = {"subscribed_topic_names": [name], "topic_partitions": [], "rebalance_timeout_ms": 60_000}
+        epoch = member.ask("ConsumerGroupHeartbeat", 1, member_epoch=0, **fields, **asked)["member_epoch"]
+        begun = producer.ask("InitProducerId", 4, transactional_id=name, transaction_timeout_ms=60_000)
+        fields |= {"transactional_id": name} | {key: begun[key] for key in ("producer_id", "producer_epoch")}
+        offsets = [{"name": name, "partitions": [{"partition_index": 0, "committed_offset": 10}]}]
+
+        def commit() -> int:
+            answer = producer.ask("TxnOffsetCommit", 5, generation_id=epoch, topics=offsets, **fields)
+            return answer["topics"][0]["partitions"][0]["error_code"]
+
+        admin.delete_topics([name])[name].result(LIMIT)
+        created = admin.create_topics([NewTopic(name, 1, 1)])[name]
+        code = until(commit, meets=lambda it: it != UNKNOWN_TOPIC_OR_PARTITION, every=0)
+        created.result(LIMIT)
+        return code
+
+    admin = AdminClient({"bootstrap.servers": node.address})
+    with wire.Peer(node.address) as member, wire.Peer(node.address) as producer:
+        assert 0 not in [attempt(f"{topic}-{it}", member, producer, admin) for it in range(20)]
 
 
 def test_another_reader_of_the_same_host_gives_a_paused_member_no_start(node: Broker, topic: str) -> None:

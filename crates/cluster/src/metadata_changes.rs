@@ -149,9 +149,10 @@ impl Controller {
 
     /// Waits until this broker has applied everything that was committed before the call.
     pub async fn catch_up(&self, deadline: Instant) -> Result<(), String> {
-        let mut reason = "no leader is known".to_owned();
+        let mut reason = "no leader has answered in time".to_owned();
         while Instant::now() < deadline {
-            match self.read_index().await {
+            let Ok(answer) = timeout_at(deadline, self.read_index()).await else { break };
+            match answer {
                 Ok(index) => {
                     let applied = timeout_at(deadline, self.raft.wait_applied(index)).await;
                     return match applied {

@@ -27,7 +27,7 @@ use milena_group::{
 };
 use milena_quorum::GroupHandle;
 use tokio::sync::{mpsc, oneshot};
-use tokio::time::timeout;
+use tokio::time::{Instant, sleep, timeout};
 
 pub use catalog::Catalogs;
 pub use import::{encode_import, is_import};
@@ -39,6 +39,9 @@ pub use orphans::run as remove_orphans;
 use shared::SharedCoordinator;
 pub use starts::{Starts, find_listings};
 pub use task::run;
+
+/// Pause between two looks at something that takes a few milliseconds.
+const PAUSE: Duration = Duration::from_millis(3);
 
 /// Interface of the group coordinator for requests.
 #[derive(Clone)]
@@ -255,6 +258,21 @@ impl Coordination {
     /// The groups as this broker knows them, perhaps a moment late.
     pub fn known(&self) -> RwLockReadGuard<'_, Groups> {
         self.groups.read().unwrap()
+    }
+
+    /// Waits for a state that the coordinator reaches by itself within milliseconds.
+    pub async fn wait_while(
+        &self,
+        deadline: Instant,
+        holds: impl Fn(&Groups) -> bool,
+    ) -> Result<(), Refusal> {
+        while holds(&self.known()) {
+            if Instant::now() >= deadline {
+                return Err(Refusal::Busy);
+            }
+            sleep(PAUSE).await;
+        }
+        Ok(())
     }
 
     /// As [`Self::known`], without a lock, for a caller that walks all groups. It takes constant time.

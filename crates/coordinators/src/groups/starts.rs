@@ -8,7 +8,9 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use milena_cluster::Leadership;
 use milena_cluster::liveness::node;
-use milena_group::{Command, Listing, Lookups, NonCommitters, OffsetToCommit, Reader, Refusal, TopicId};
+use milena_group::{
+    Command, Groups, Listing, Lookups, NonCommitters, OffsetToCommit, Reader, Refusal, TopicId,
+};
 use milena_levels::Level;
 use milena_peer::Peers;
 use milena_peer::listings::{self, FindRequest, FindResponse, Found};
@@ -22,7 +24,7 @@ use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
-use super::{Applied, Coordination};
+use super::{Applied, Coordination, PAUSE};
 
 /// Longest wait for a leader's answer.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(1);
@@ -30,7 +32,6 @@ const LEADER_TIMEOUT: Duration = Duration::from_secs(1);
 const ADDING_TIMEOUT: Duration = Duration::from_secs(2);
 /// Longest wait of a request for the twins of its client.
 const TWIN_TIMEOUT: Duration = Duration::from_secs(1);
-const PAUSE: Duration = Duration::from_millis(3);
 /// Most starts in one command, and most readers in one request to a leader.
 const AT_ONCE: usize = 1_000;
 /// Most bytes of names in one of these.
@@ -59,17 +60,9 @@ impl Starts {
 
     /// Stores what the group should have in these partitions, before OffsetFetch answers that it has no offset there.
     pub async fn complete(&self, group: &str, places: &[(TopicId, i32)]) -> Result<(), Refusal> {
-        let (known, deadline) = (|| self.coordination.known(), Instant::now() + ADDING_TIMEOUT);
-        let is_adding = |&(id, index): &(TopicId, i32)| {
-            let groups = known();
-            groups.awaits_starts(id, index) && groups.position(group, id, index).is_none()
-        };
-        while places.iter().any(is_adding) {
-            if Instant::now() >= deadline {
-                return Err(Refusal::Busy);
-            }
-            sleep(PAUSE).await;
-        }
+        let is_adding = |groups: &Groups| places.iter().any(|it| groups.awaits_start(group, it.0, it.1));
+        self.coordination.wait_while(Instant::now() + ADDING_TIMEOUT, is_adding).await?;
+        let known = || self.coordination.known();
         let expired = places.iter().filter(|(id, index)| known().can_revive(group, *id, *index));
         if let topics = BTreeSet::from_iter(expired.map(|it| it.0))
             && !topics.is_empty()

@@ -152,10 +152,12 @@ impl Step<'_> {
 }
 
 impl Groups {
-    /// Whether the coordinator has yet to give the groups their starts in a partition that exists.
-    pub fn awaits_starts(&self, id: TopicId, partition: i32) -> bool {
+    /// Whether the coordinator may yet give the group a start in a partition that exists.
+    pub fn awaits_start(&self, group: &str, id: TopicId, partition: i32) -> bool {
         let counts = &self.partition_counts;
-        counts.contains_key(&ALL_TOPICS) && partition >= counts.get(&id).copied().unwrap_or(0)
+        partition >= counts.get(&id).copied().unwrap_or(0)
+            && counts.contains_key(&ALL_TOPICS)
+            && self.position(group, id, partition).is_none()
     }
 
     pub(crate) fn counted_topics(&self) -> impl Iterator<Item = TopicId> {

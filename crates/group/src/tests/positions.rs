@@ -123,7 +123,7 @@ fn round_is_finished_after_a_failure_and_by_the_next_coordinator() {
         (0..3_000).for_each(|it| lab.stopped_at(&format!("g{it}"), 5));
         lab.holds = true;
         lab.set_partitions(3);
-        assert!(lab.groups.awaits_starts(TOPIC, 1) && !lab.groups.awaits_starts(TOPIC, 0));
+        assert!(lab.groups.awaits_start("other", TOPIC, 1) && !lab.groups.awaits_start("other", TOPIC, 0));
         if fails_over {
             lab.fail_over(1);
             lab.set_partitions(3);
@@ -131,7 +131,10 @@ fn round_is_finished_after_a_failure_and_by_the_next_coordinator() {
             lab.fail(Failure::Indeterminate, false);
         }
         lab.advance(100, |_| ());
-        assert_eq!((lab.groups.all_offsets().count(), lab.groups.awaits_starts(TOPIC, 2)), (9_000, false));
+        assert_eq!(
+            (lab.groups.all_offsets().count(), lab.groups.awaits_start("other", TOPIC, 2)),
+            (9_000, false)
+        );
     }
 }
 

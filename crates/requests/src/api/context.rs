@@ -67,6 +67,8 @@ pub struct Session {
     pub(crate) fetch_session: AtomicI32,
     /// Its commits without a member.
     pub(crate) commits: CommitHistory,
+    /// Keeps the order of its commits while one waits for a correction of offsets.
+    pub(crate) commit_turn: tokio::sync::Mutex<()>,
     /// The partitions in which it has begun without an offset.
     pub(crate) unanswered: Unanswered,
 }
@@ -108,6 +110,7 @@ impl Session {
             may_evict_at_ms: AtomicI64::new(i64::MIN),
             fetch_session: AtomicI32::new(0),
             commits: CommitHistory::default(),
+            commit_turn: Default::default(),
             unanswered: Unanswered::default(),
         }
     }

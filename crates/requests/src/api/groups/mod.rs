@@ -3,6 +3,7 @@
 pub(crate) mod absent_offsets;
 pub(crate) mod consumer_group_describe;
 pub(crate) mod consumer_group_heartbeat;
+pub(crate) mod corrections;
 pub(crate) mod delete_groups;
 pub(crate) mod describe_groups;
 pub(crate) mod find_coordinator;
@@ -10,7 +11,6 @@ pub(crate) mod heartbeat;
 pub(crate) mod join_group;
 pub(crate) mod leave_group;
 pub(crate) mod list_groups;
-pub(crate) mod lowering;
 pub(crate) mod offset_changes;
 pub(crate) mod offset_commit;
 pub(crate) mod offset_delete;

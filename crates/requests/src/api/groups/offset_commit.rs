@@ -14,10 +14,12 @@ use milena_wire::offset_commit::{
     OffsetCommitRequest, OffsetCommitRequestTopic, OffsetCommitResponse, OffsetCommitResponsePartition,
     OffsetCommitResponseTopic,
 };
+use tokio::task::coop::unconstrained;
+use tokio::time::Instant;
 
 use crate::api::context::{Caller, Context};
 use crate::api::groups::offset_changes::OffsetChanges;
-use crate::api::groups::{lowering, refused_as_new, replaced_topics};
+use crate::api::groups::{corrections, refused_as_new, replaced_topics};
 use crate::quotas::users::PAUSE_MS;
 
 /// Commits the offsets of existing partitions; the others get an error code.
@@ -79,7 +81,12 @@ pub(crate) async fn answer(
             offsets,
         };
         let (history, is_member) = (&context.session.commits, commit.generation >= 0);
-        let waited = lowering::before_commit((coordination, cluster), &commit.offsets).await;
+        let (began, asked) = (Instant::now(), (&*commit.group, &commit.offsets[..]));
+        // A later commit of the connection must not overtake one that waits. Nothing yields from here to the coordinator's queue.
+        let waited = {
+            let _turn = unconstrained(context.session.commit_turn.lock()).await;
+            corrections::before_commit((coordination, cluster), began, asked).await
+        };
         let mut checked =
             waited.and_then(|()| replaced_topics::check_commit(&context, (coordination, view), &mut commit));
         if checked.is_ok() && !is_member {

@@ -23,16 +23,18 @@ use milena_wire::offset_fetch::{
     OffsetFetchResponsePartitions, OffsetFetchResponseTopic, OffsetFetchResponseTopics,
 };
 use milena_wire::{ErrorCode, Uuid};
+use tokio::time::Instant;
 
 use crate::api::context::{Caller, Context};
-use crate::api::groups::{absent_offsets, lowering};
+use crate::api::groups::{absent_offsets, corrections};
 
 type Parts = (Coordination, Arc<Cluster>, Arc<Starts>);
 
 /// Handles one or several groups; older versions have a single group in other fields.
 pub(crate) async fn answer(context: Context<Parts>, request: OffsetFetchRequest) -> OffsetFetchResponse {
     let (coordination, cluster, _) = &context.parts;
-    if let Err(refusal) = lowering::wait((coordination, cluster), |it| awaits_lowering(it, &request)).await {
+    let concerns = |it: &Image| awaits_lowering(it, &request);
+    if let Err(refusal) = corrections::wait((coordination, cluster), Instant::now(), concerns).await {
         return failed(&context, &request, group_code(refusal));
     }
     let older = (context.version < 8).then(|| {

@@ -16,9 +16,10 @@ use milena_wire::txn_offset_commit::{
     TxnOffsetCommitRequest, TxnOffsetCommitResponse, TxnOffsetCommitResponsePartition,
     TxnOffsetCommitResponseTopic,
 };
+use tokio::time::Instant;
 
 use crate::api::context::Context;
-use crate::api::groups::{lowering, refused_as_new, replaced_topics};
+use crate::api::groups::{corrections, refused_as_new, replaced_topics};
 
 type Parts = (TransactionCoordinator, Coordination, Arc<Cluster>);
 
@@ -29,6 +30,8 @@ pub(crate) async fn answer(
 ) -> TxnOffsetCommitResponse {
     let (coordinator, groups, cluster) = &context.parts;
     let view = &*cluster.view;
+    // A request that is repeated or held back until its topic exists again has offsets of the deleted one.
+    context.session.commits.note_use(&request.group_id, groups.known().latest_loss(&request.group_id));
     let (mut topics, mut offsets, mut slots) = (Vec::new(), Vec::new(), Vec::new());
     let has_topic_ids = context.version >= 6;
     for topic in request.topics {
@@ -80,7 +83,9 @@ pub(crate) async fn answer(
         Ok(Vec::new())
     } else if commit.generation < 0 && refused_as_new(&context, groups, &commit.group).is_some() {
         Err(ErrorCode::PolicyViolation)
-    } else if let Err(refusal) = lowering::before_commit((groups, cluster), &commit.offsets).await {
+    } else if let Err(refusal) =
+        corrections::before_commit((groups, cluster), Instant::now(), (&commit.group, &commit.offsets)).await
+    {
         Err(group_code(refusal))
     } else if let Err(refusal) = replaced_topics::check_transaction(&context, (groups, view), &mut commit) {
         Err(group_code(refusal))
