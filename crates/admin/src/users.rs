@@ -43,8 +43,8 @@ pub async fn describe(client: &Client, names: &[String]) -> Result<Vec<User>, Er
     Ok(users)
 }
 
-/// Changes a user. The broker gets the password salted and hashed. One password gets one salt, by which the broker knows
-/// that its credentials are a pair.
+/// Changes a user. The broker gets the password salted and hashed. One password gets one salt in one request, by which the
+/// broker knows that its credentials are a pair.
 pub async fn alter(client: &Client, user: &str, changes: &[Change]) -> Result<(), Error> {
     let mut request = AlterUserScramCredentialsRequest::default();
     let mut salts: Vec<(&Secret, Vec<u8>)> = Vec::new();

@@ -198,7 +198,7 @@ impl Translated {
                 stored_key,
                 server_key,
                 iterations,
-                pairs_by_salt: false,
+                is_single: false,
             });
             self.records.push(ScramCredentialSet { user: user.clone(), hash, credential }.into());
         }

@@ -1,5 +1,7 @@
 //! Changes of users.
 
+use std::collections::BTreeMap;
+
 use milena_levels::Level;
 use milena_security::{Acl, Principal, ScramCredential, ScramHash, Secret};
 
@@ -19,31 +21,37 @@ pub fn alter(image: &Image, asked: &[ScramCredentialSet], random: &Secret) -> De
     if image.secret().is_none() && asked.iter().any(|it| it.credential.is_some()) {
         records.push(ClusterSecretSet(random.clone()).into());
     }
+    let by_name = BTreeMap::from_iter(asked.iter().map(|it| ((&it.user, it.hash.code()), it)));
     for (change, _) in asked.iter().zip(&answer).filter(|(_, is_possible)| **is_possible) {
         let (user, stored) = (&change.user, image.credential(&change.user, change.hash));
-        let marked =
-            |pairs_by_salt| change.credential.clone().map(|it| ScramCredential { pairs_by_salt, ..it });
-        if stored.is_some_and(|it| marked(it.pairs_by_salt).as_ref() == Some(it)) {
+        let marked = |is_single| change.credential.clone().map(|it| ScramCredential { is_single, ..it });
+        if stored.is_some_and(|it| marked(it.is_single).as_ref() == Some(it)) {
             continue;
         }
-        let credential = marked(image.level() >= Level::DURABLE);
+        let hash = ScramHash::ALL.into_iter().find(|it| *it != change.hash).expect("there are two");
+        let other = by_name.get(&(user, hash.code())).copied();
+        let is_pair = other.and_then(salt).is_some_and(|it| Some(it) == salt(change));
+        let credential = marked(!is_pair && image.level() >= Level::DURABLE);
         records.push(ScramCredentialSet { user: user.clone(), hash: change.hash, credential }.into());
-        let is_asked = |hash: &ScramHash| asked.iter().any(|it| it.user == *user && it.hash == *hash);
-        for hash in ScramHash::ALL.into_iter().filter(|it| has_pair(image, user) && !is_asked(it)) {
+        if other.is_none() && has_pair(image, user) {
             records.push(ScramCredentialSet { user: user.clone(), hash, credential: None }.into());
         }
     }
     Decision { records, answer }
 }
 
-/// Whether Milena has made both credentials of a user from one password. It gives them one salt. Of two credentials from an
-/// earlier release that is not known: they count as a pair, unless they may come from Apache Kafka.
+fn salt(change: &ScramCredentialSet) -> Option<&[u8]> {
+    change.credential.as_ref().map(|it| &it.salt[..])
+}
+
+/// Whether Milena has made both credentials of a user from one password. It sets them at once, with one salt. Of two
+/// credentials from an earlier release that is not known: they count as a pair, unless they may come from Apache Kafka.
 fn has_pair(image: &Image, user: &str) -> bool {
     let [Some(one), Some(other)] = ScramHash::ALL.map(|hash| image.credential(user, hash)) else {
         return false;
     };
     let is_imported = image.imported_coordinator_epoch().is_some();
-    one.salt == other.salt || !(one.pairs_by_salt || other.pairs_by_salt || is_imported)
+    !(one.is_single || other.is_single) && (one.salt == other.salt || !is_imported)
 }
 
 /// Creates the first users of a cluster, and the ACLs of its administrator. Returns whether it did. Does nothing if the cluster has ever

@@ -335,9 +335,9 @@ pub struct ScramCredential {
     pub server_key: ::prost::alloc::vec::Vec<u8>,
     #[prost(uint32, tag = "4")]
     pub iterations: u32,
-    /// From level 15 on: the user's other credential is of the same password only if it has the same salt.
+    /// From level 15 on: it was not set as one of a pair.
     #[prost(bool, tag = "5")]
-    pub pairs_by_salt: bool,
+    pub is_single: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct QuotaSet {

@@ -25,11 +25,7 @@ impl Kind for ScramCredentialSet {
     type Message = proto::ScramCredentialSet;
 
     fn level(&self) -> Level {
-        if self.credential.as_ref().is_some_and(|it| it.pairs_by_salt) {
-            Level::DURABLE
-        } else {
-            Level::FIRST
-        }
+        if self.credential.as_ref().is_some_and(|it| it.is_single) { Level::DURABLE } else { Level::FIRST }
     }
 
     fn to_message(&self) -> proto::ScramCredentialSet {
@@ -81,7 +77,7 @@ pub(super) fn to_message(credential: &ScramCredential) -> proto::ScramCredential
         stored_key: credential.stored_key.expose().to_vec(),
         server_key: credential.server_key.expose().to_vec(),
         iterations: credential.iterations,
-        pairs_by_salt: credential.pairs_by_salt,
+        is_single: credential.is_single,
     }
 }
 
@@ -91,6 +87,6 @@ pub(super) fn from_message(it: proto::ScramCredential) -> ScramCredential {
         stored_key: it.stored_key.into(),
         server_key: it.server_key.into(),
         iterations: it.iterations,
-        pairs_by_salt: it.pairs_by_salt,
+        is_single: it.is_single,
     }
 }

@@ -55,13 +55,15 @@ fn change_of_one_credential_ends_the_other_only_in_a_pair() {
         ScramCredentialSet { user: "a".into(), hash, credential }
     };
     let removal = ScramCredentialSet { user: "a".into(), hash: Sha512, credential: None };
-    // The salts of both, whether an earlier release has stored them, and whether the cluster was imported.
-    for (salts, is_old, is_imported, is_pair) in [
-        (["s", "s"], false, false, true),
-        (["s", "s"], false, true, true),
-        (["s", "t"], false, false, false),
-        (["s", "t"], true, false, true),
-        (["s", "t"], true, true, false),
+    // The salts of both, how many were set at once (0 by an earlier release), and whether the cluster was imported.
+    for (salts, at_once, is_imported, is_pair) in [
+        (["s", "s"], 2_usize, false, true),
+        (["s", "s"], 2, true, true),
+        (["s", "s"], 1, false, false),
+        (["s", "t"], 2, false, false),
+        (["s", "t"], 1, false, false),
+        (["s", "t"], 0, false, true),
+        (["s", "t"], 0, true, false),
     ] {
         for (change, ends) in [
             (set(Sha512, "new", "u"), is_pair),
@@ -71,17 +73,17 @@ fn change_of_one_credential_ends_the_other_only_in_a_pair() {
             let mut lab = newest();
             let import = is_imported.then(|| crate::records::NoteSet::ImportedCoordinatorEpoch(0).into());
             lab.commit(Decision { records: Vec::from_iter(import), answer: () });
-            for first in [set(Sha256, "old", salts[0]), set(Sha512, "old", salts[1])] {
-                let decided = match is_old {
-                    true => Decision { records: vec![first.into()], answer: vec![true] },
-                    false => users::alter(lab.image(), &[first], &"random".into()),
+            for first in [set(Sha256, "old", salts[0]), set(Sha512, "old", salts[1])].chunks(at_once.max(1)) {
+                let decided = match at_once {
+                    0 => Decision { records: vec![first[0].clone().into()], answer: vec![true] },
+                    _ => users::alter(lab.image(), first, &"random".into()),
                 };
                 lab.commit(decided);
             }
             let decided = users::alter(lab.image(), std::slice::from_ref(&change), &"random".into());
             lab.commit(decided);
             let has_ended = lab.image().credential("a", Sha256).is_none();
-            assert_eq!(has_ended, ends, "{salts:?} {is_old} {is_imported} {change:?}");
+            assert_eq!(has_ended, ends, "{salts:?} {at_once} {is_imported} {change:?}");
         }
     }
 }

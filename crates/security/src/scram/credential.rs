@@ -95,9 +95,8 @@ pub struct ScramCredential {
     pub server_key: Secret,
     /// How often the password is hashed.
     pub iterations: u32,
-    /// Whether only an equal salt shows that the user's other credential is of the same password. Releases up to 0.12.0 gave
-    /// each a salt of its own.
-    pub pairs_by_salt: bool,
+    /// Whether it is known to be independent of the user's other credential. Releases up to 0.12.0 did not note that.
+    pub is_single: bool,
 }
 
 /// Without salt and keys.
@@ -134,7 +133,7 @@ impl ScramCredential {
             stored_key: hash.digest(client_key.as_ref()).as_ref().to_vec().into(),
             server_key: hash.hmac(salted.expose(), SERVER_KEY).as_ref().to_vec().into(),
             iterations,
-            pairs_by_salt: false,
+            is_single: false,
         })
     }
 
@@ -163,7 +162,7 @@ impl ScramCredential {
             stored_key: tag("stored key").as_ref()[..key_length].to_vec().into(),
             server_key: tag("server key").as_ref()[..key_length].to_vec().into(),
             iterations,
-            pairs_by_salt: false,
+            is_single: false,
         }
     }
 }
