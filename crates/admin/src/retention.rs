@@ -1,6 +1,6 @@
 //! How many records a change of settings will delete.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use milena_client::{Client, Error};
 use milena_config::tables;
@@ -55,8 +55,8 @@ async fn losses(client: &Client, kind: Kind, name: &str, changes: &[Change]) -> 
         false => Vec::new(),
     };
     // Without the right to this report, or on another kind of broker, there are none.
-    let any = Vec::from_iter(live_brokers(client).into_iter().take(1));
-    let mut hosts = reports::ask::<HostReport>(client, &any, &ReportQuery::Host).await.into_values();
+    let brokers = live_brokers(client);
+    let mut hosts = reports::ask::<HostReport>(client, &brokers, &ReportQuery::Host).await.into_values();
     let omitted = hosts.find_map(Result::ok).unwrap_or_default().storage.omitted_settings;
     let mut losses = Vec::new();
     for (topic, entries) in topics.iter().zip(configs::describe(client, Kind::Topic, &names, false).await?) {
@@ -96,7 +96,8 @@ async fn count(
     if shrinks(now.ms, next.ms) {
         young = offsets::all_at(client, &partitions, time::now_ms().saturating_sub(next.ms).max(0)).await?;
     }
-    for broker in live_brokers(client).into_iter().filter(|_| shrinks(now.bytes, next.bytes)) {
+    let leaders = BTreeSet::from_iter(topic.partitions.iter().filter_map(|it| it.leader));
+    for broker in leaders.into_iter().filter(|_| shrinks(now.bytes, next.bytes)) {
         sizes.extend(log_dirs::sizes(client, broker, Some(topic)).await?);
     }
     let deleted = |it: &TopicPartition| {
