@@ -262,6 +262,29 @@ def test_member_that_has_joined_again_commits_in_a_transaction_only_after_it_has
         assert commit(epoch) == 0
 
 
+def test_first_transaction_that_names_only_its_group_commits_only_after_a_fetch(node: Broker, topic: str) -> None:
+    """As those of aiokafka do. The producer's connection shows nothing about the deleted topic."""
+
+    def commit() -> int:
+        offsets = [{"name": topic, "partitions": [{"partition_index": 0, "committed_offset": 10}]}]
+        answer = producer.ask("TxnOffsetCommit", 5, group_id=topic, topics=offsets, **identity)
+        return answer["topics"][0]["partitions"][0]["error_code"]
+
+    create(node, topic)
+    mirrors.commit(node, topic, topic, 0)
+    with wire.Peer(node.address) as member, wire.Peer(node.address) as producer:
+        fields = {"group_id": topic, "member_id": "m", "subscribed_topic_names": [topic], "topic_partitions": []}
+        member.ask("ConsumerGroupHeartbeat", 1, member_epoch=0, rebalance_timeout_ms=60_000, **fields)
+        tool(node, f"topic delete {topic}")
+        create(node, topic)
+        begun = producer.ask("InitProducerId", 4, transactional_id=topic, transaction_timeout_ms=60_000)
+        identity = {"transactional_id": topic} | {key: begun[key] for key in ("producer_id", "producer_epoch")}
+        assert commit() == UNKNOWN_MEMBER_ID
+        assert mirrors.committed(node, topic, topic)[0] == 0
+        with wire.Peer(node.address) as producer:
+            assert commit() == 0
+
+
 def test_transaction_that_repeats_its_offsets_commits_none_to_a_topic_that_is_created_again(
     node: Broker, topic: str
 ) -> None:

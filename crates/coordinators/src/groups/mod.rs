@@ -109,6 +109,11 @@ impl Coordination {
         self.fetched.lock().unwrap().contains(&(group.to_owned(), restore, partition))
     }
 
+    /// Whether all such fetches since a restore have come to this broker.
+    pub fn knows_fetches_since(&self, restore: u64) -> bool {
+        restore > self.coordinator.began_at.load(Ordering::Relaxed)
+    }
+
     /// Whether any group has stored state.
     pub fn has_groups(&self) -> bool {
         self.groups.read().unwrap().group_count() > 0

@@ -17,11 +17,14 @@ pub(super) struct SharedCoordinator {
     started: Instant,
     /// Targets of streams groups that this broker has committed, in all its terms.
     pub(super) streams_rebalances: AtomicU64,
+    /// The log index at which its term began; the highest number without one.
+    pub(super) began_at: AtomicU64,
 }
 
 impl SharedCoordinator {
     pub(super) fn new() -> Self {
-        Self { coordinator: Mutex::default(), started: Instant::now(), streams_rebalances: AtomicU64::new(0) }
+        let (coordinator, streams_rebalances, began_at) = (Mutex::default(), 0.into(), u64::MAX.into());
+        Self { coordinator, started: Instant::now(), streams_rebalances, began_at }
     }
 
     /// For the task. A connection holds the lock for one heartbeat.

@@ -213,6 +213,9 @@ impl Task {
             self.proposals.clear();
         }
         self.must_apply = None;
+        self.coordinator
+            .began_at
+            .store(term.map_or(u64::MAX, |_| self.raft.applied_index()), Ordering::Relaxed);
         if let Some(term) = term {
             self.failed_checks = 0;
             let (mut shared, now) = (self.coordinator.lock(), self.coordinator.now());

@@ -93,11 +93,6 @@ impl CommitHistory {
         !std::mem::replace(&mut self.0.lock().unwrap().was_refused, true)
     }
 
-    /// Notes a request for the group, whatever becomes of it.
-    pub(crate) fn note_use(&self, group: &str, latest_loss: u64) {
-        self.0.lock().unwrap().note_use(group, latest_loss);
-    }
-
     /// Notes a commit. `member` is its member id and generation.
     pub(crate) fn source(&self, group: &str, latest_loss: u64, member: (&str, i32)) -> CommitSource {
         let (mut habits, mut source) = (self.0.lock().unwrap(), CommitSource::default());

@@ -32,15 +32,19 @@ pub(crate) fn check_transaction(
     commit: &mut CommitInTransaction,
 ) -> Result<(), Refusal> {
     let latest_loss = coordination.known().latest_loss(&commit.group);
-    let source =
+    let mut source =
         caller.session.commits.source(&commit.group, latest_loss, (&commit.member_id, commit.generation));
     let was_fetched = |it| coordination.was_fetched(&commit.group, it);
-    let lacks_fetch = |it: &OffsetToCommit| {
+    let unfetched_restore = |it: &OffsetToCommit| {
         let restore = coordination.known().restore_of(&commit.group, it.topic_id, it.partition);
-        restore.is_some_and(|restore| !was_fetched((restore, it.partition)))
+        restore.filter(|restore| !was_fetched((*restore, it.partition)))
     };
-    let source = Some(source)
-        .filter(|it| !it.is_member || (latest_loss > 0 && commit.offsets.iter().any(lacks_fetch)));
+    let unfetched = commit.offsets.iter().filter(|_| latest_loss > 0).filter_map(unfetched_restore).max();
+    // Without any fetch the position is from before, however new the producer's connection is.
+    if unfetched.is_some_and(|it| coordination.knows_fetches_since(it)) {
+        source.since = 0;
+    }
+    let source = Some(source).filter(|it| !it.is_member || unfetched.is_some());
     check(caller, (coordination, view), (&commit.group, &mut commit.offsets), source, was_fetched)
 }
 

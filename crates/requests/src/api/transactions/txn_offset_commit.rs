@@ -30,8 +30,6 @@ pub(crate) async fn answer(
 ) -> TxnOffsetCommitResponse {
     let (coordinator, groups, cluster) = &context.parts;
     let view = &*cluster.view;
-    // A request that is repeated or held back until its topic exists again has offsets of the deleted one.
-    context.session.commits.note_use(&request.group_id, groups.known().latest_loss(&request.group_id));
     let (mut topics, mut offsets, mut slots) = (Vec::new(), Vec::new(), Vec::new());
     let has_topic_ids = context.version >= 6;
     for topic in request.topics {
