@@ -141,7 +141,7 @@ def test_clients_without_a_password_of_their_own_get_no_tokens(node, clients):
         assert DAY_MS - 60_000 < holder.lifetime_ms <= DAY_MS
         assert refusals(holder) == not_allowed
     with pytest.raises(PermissionError, match="invalid credentials"):
-        Client(node.logins, token=(token["id"], b"x" + token["hmac"][1:]))
+        Client(node.logins, token=(token["id"], bytes([token["hmac"][0] ^ 1]) + token["hmac"][1:]))
 
 
 def test_without_a_secret_there_are_no_tokens(tmp_path):
