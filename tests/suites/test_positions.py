@@ -220,6 +220,8 @@ def test_member_that_keeps_its_position_and_has_no_offset_reads_a_topic_that_is_
     write(node, topic, "a", "b")
     with contextlib.closing(kafka.KafkaConsumer(bootstrap_servers=node.address, group_id=topic)) as consumer:
         read: list[bytes] = []
+        # Without the metadata kafka-python joins twice, and can miss its second assignment (docs/delivery.md).
+        consumer.partitions_for_topic(topic)
         consumer.subscribe([topic], listener=BeginAtStart())
         until(poll, meets=lambda it: len(it) == 2)
         with wire.Peer(node.address) as peer:
