@@ -68,6 +68,7 @@ simulator_part() {
     step simulator simulator_tests
     step "simulator with openraft" openraft_tests
     step "fresh seeds" fresh_seeds
+    step "whole brokers" fresh_broker_seeds
 }
 
 targets_part() {

@@ -65,6 +65,12 @@ fresh_seeds() {
     for mode in --openraft --quorum --networks; do "$sim" "$mode" --from "$seed" --seeds 5 --jobs 2 || return; done
 }
 
+# With an example, cargo chooses the features of the tests.
+fresh_broker_seeds() {
+    cargo build "${workspace[@]}" --quiet --example marks --bin milena-broker-sim &&
+        "$built/debug/milena-broker-sim" --seed "$seed" --seeds 30 --jobs 2
+}
+
 # Type-checks a copy of each fuzz crate, with the workspace's versions of the libraries and without libFuzzer's C++.
 check_fuzz_targets() {
     local manifest copy code=0

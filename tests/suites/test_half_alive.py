@@ -1,4 +1,4 @@
-# suite: half-alive, part repair, beside others, covers liveness critical
+# suite: half-alive, part repair, beside others, covers liveness host
 """A node runs, but its clock is wrong or some of its connections do not work."""
 
 import subprocess

@@ -1,4 +1,4 @@
-# suite: large-cluster, part cluster, alone, covers cluster liveness peer replica critical random
+# suite: large-cluster, part cluster, alone, covers cluster liveness peer replica host random
 """Clusters in which most brokers do not vote, and so learn of each other from the controller."""
 
 import pathlib

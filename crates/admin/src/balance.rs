@@ -1,8 +1,9 @@
 //! The balancer: its report, and the settings by which an operator directs it.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use milena_client::{Client, Error, Target};
+use milena_host::Instant;
 use milena_metadata::decide::broker_lists::BrokerList;
 use milena_wire::ErrorCode;
 use milena_wire::describe_cluster::{BalanceReport, DescribeClusterRequest};

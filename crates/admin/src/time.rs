@@ -8,7 +8,7 @@ use crate::failure::{Failure, Outcome};
 
 /// Milliseconds since 1970, now.
 pub fn now_ms() -> i64 {
-    Timestamp::now().as_millisecond()
+    milena_host::clock::unix_ms()
 }
 
 /// A timestamp of a record in RFC 3339, UTC, to the millisecond; empty for "none" (-1).

@@ -3,6 +3,7 @@
 //! This crate starts and stops the parts of a node, which are crates of their own. A request passes `milena-requests`, and
 //! reaches `milena-replica-manager`, `milena-coordinators` or `milena-share-manager`. `milena-controller` runs the tasks of
 //! the active controller, and `milena-monitoring` answers probes and reports.
+#![cfg_attr(test, allow(clippy::disallowed_methods))]
 
 mod log_targets;
 mod node;

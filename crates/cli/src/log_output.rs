@@ -83,7 +83,7 @@ impl MakeWriter<'_> for Output {
     fn make_writer_for(&self, line: &Metadata<'_>) -> Self {
         match (self, line.target()) {
             (Self::Direct, _) => Self::Direct,
-            (_, "milena_critical") => Self::Last,
+            (_, "milena_host::critical") => Self::Last,
             // Unlike a denial, a change has the client's host as a field.
             (_, milena_reports::AUDIT_LOG) if line.fields().field("host").is_some() => Self::Change,
             (_, milena_reports::AUDIT_LOG) => Self::Queued { limit: MAX_DECISION_BYTES },

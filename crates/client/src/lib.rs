@@ -4,6 +4,7 @@
 //! [`ShareConsumer`] are built on it. It is made for people who debug brokers: it sends only what the caller requests,
 //! its errors say what to do, and its options bound its memory. Not supported: Kerberos, transactions, the newer group
 //! protocol, cooperative rebalancing.
+#![cfg_attr(test, allow(clippy::disallowed_methods))]
 
 mod address;
 mod all_brokers;

@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
-use std::time::Instant;
 
+use milena_host::Instant;
 use milena_wire::metadata::{MetadataResponse, MetadataResponseTopic};
 use milena_wire::{ErrorCode, Uuid};
 

@@ -5,7 +5,8 @@
 //! contradict its successors, and its clients must not stay with it. On the other hand, a quorum that only answers late
 //! must not drive clients away.
 
-use std::time::{Duration, Instant};
+use milena_host::Instant;
+use std::time::Duration;
 
 /// How long producers wait after the leader lease has expired before they get an error. On a busy machine heartbeats
 /// are late now and then. A needless error makes a producer retry, which may duplicate or reorder records unless it is

@@ -2,6 +2,7 @@
 //! and which other nodes are alive.
 //!
 //! Any node uses these. The tasks of the active controller are in `milena-controller`, and `milena-metadata` decides.
+#![cfg_attr(test, allow(clippy::disallowed_methods))]
 
 mod applied_everywhere;
 pub mod availability;

@@ -1,10 +1,11 @@
 //! Gives the Raft group `coordination` the voters and the leader that [`coordination::next`] chooses.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use milena_cluster::liveness::{broker, node};
 use milena_cluster::{Committed, Members, raft_leadership, raft_status, zones};
+use milena_host::Instant;
 use milena_metadata::BrokerId;
 use milena_metadata::decide::coordination::{self, Membership, Step};
 use milena_peer::Peers;

@@ -1,6 +1,7 @@
 //! The tasks of the active controller (fencing, leader elections, the balancer, levels), and failure detection.
 //!
 //! `milena-metadata` decides, and `milena-cluster` commits. No crate on the path of a request depends on this one.
+#![cfg_attr(test, allow(clippy::disallowed_methods))]
 
 pub mod balancer;
 pub mod conditions;

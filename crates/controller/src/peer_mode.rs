@@ -45,7 +45,7 @@ pub async fn follow<E: Display + Send + 'static>(
         if noted.replace(now) != Some(now) {
             let store = store.clone();
             let note = move || store(now == Mode::Require);
-            if let Ok(Err(error)) = tokio::task::spawn_blocking(note).await {
+            if let Ok(Err(error)) = milena_host::thread::spawn_blocking(note).await {
                 warn!(%error, "protection of connections between nodes not noted for the next start");
             }
         }

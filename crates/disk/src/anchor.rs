@@ -1,5 +1,6 @@
 //! Notices that a directory was deleted, moved, unmounted or replaced. Writes to open files succeed after all of these,
 //! but the next start would not find them.
+#![allow(clippy::disallowed_methods, reason = "it looks at a real device")]
 
 use std::fs::{File, Metadata};
 use std::io;

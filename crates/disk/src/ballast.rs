@@ -1,5 +1,6 @@
 //! The ballast file. Deleting it when the disk is full frees space for the metadata log, checkpoints and the deletion
 //! of records.
+#![allow(clippy::disallowed_methods, reason = "it looks at a real device")]
 
 use std::fs::File;
 use std::io;

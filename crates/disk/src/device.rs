@@ -1,4 +1,5 @@
 //! The block device under a directory, and how many writes it has completed.
+#![allow(clippy::disallowed_methods, reason = "it looks at a real device")]
 
 use std::path::{Path, PathBuf};
 

@@ -7,7 +7,9 @@ use std::io;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Mutex, OnceLock};
-use std::time::{Duration, Instant};
+use std::time::Duration;
+
+use milena_host::Instant;
 
 use crate::anchor::Anchor;
 use crate::ballast::Ballast;
@@ -199,7 +201,7 @@ impl Health {
                         tracing::warn!(%error, "no room for metadata, waiting for some");
                         begin_waiting()
                     });
-                    std::thread::sleep(RETRY);
+                    milena_host::waiting::sleep(RETRY);
                 }
                 result => return result,
             }
@@ -309,6 +311,9 @@ impl Health {
     /// # Errors
     /// If it cannot be opened.
     pub fn anchor(&self, directory: &Path) -> io::Result<()> {
+        if milena_host::is_simulated() {
+            return Ok(());
+        }
         let anchor = Anchor::at(directory)?;
         self.anchors.lock().unwrap().push(anchor);
         Ok(())

@@ -1,5 +1,6 @@
 //! What differs between operating systems: the ids of a boot and of a mount, the statistics of a device, and direct
 //! writes.
+#![allow(clippy::disallowed_methods, reason = "it looks at a real device")]
 
 use std::fs::File;
 use std::io;

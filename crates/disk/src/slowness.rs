@@ -1,7 +1,8 @@
 //! Remembers that the kernel has blocked a change of a file. It gives no warning before it does, but then does it again.
 
+use milena_host::Instant;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// Linux pauses a writer for about 10 to 200 ms at a time. A thread that has only lost its core is mostly back sooner.
 const BLOCKED: Duration = Duration::from_millis(10);

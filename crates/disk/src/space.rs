@@ -124,9 +124,9 @@ impl SpaceKeeper {
     pub fn run(self, report: impl Fn(SpaceLevel, u64) + Send + 'static) -> std::io::Result<SpaceWatch> {
         let stop = Arc::new(AtomicBool::new(false));
         let stopped = Arc::clone(&stop);
-        std::thread::Builder::new().name("disk-space".to_owned()).spawn(milena_critical::thread(
-            "disk space watch",
-            move || {
+        milena_host::thread::spawn(
+            "disk-space",
+            milena_host::critical::thread("disk space watch", move || {
                 let mut last = SpaceLevel::Ample;
                 while !stopped.load(Ordering::Relaxed) {
                     if let Some((level, free)) = self.look()
@@ -135,10 +135,10 @@ impl SpaceKeeper {
                         last = level;
                         report(level, free);
                     }
-                    std::thread::sleep(LOOK);
+                    milena_host::waiting::sleep(LOOK);
                 }
-            },
-        ))?;
+            }),
+        )?;
         Ok(SpaceWatch { stop })
     }
 }

@@ -2,13 +2,15 @@
 //! it.
 
 use std::path::Path;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
-use std::time::{Duration, Instant};
+use std::sync::Arc;
+use std::time::Duration;
 
 use crate::device::Device;
 use crate::health::{Health, KINDS, Kind};
 use crate::stall::{Observation, StallMeter, Standstills};
+use milena_host::Instant;
+use milena_host::thread::{self, JoinHandle};
+use milena_host::waiting::Bell;
 
 /// Interval between samples.
 const LOOK: Duration = Duration::from_millis(100);
@@ -16,8 +18,8 @@ const LOOK: Duration = Duration::from_millis(100);
 /// Watches the disk until dropped.
 #[derive(Debug)]
 pub struct Watch {
-    stop: Arc<AtomicBool>,
-    thread: Mutex<Option<std::thread::JoinHandle<()>>>,
+    stop: Arc<Bell>,
+    thread: Option<JoinHandle>,
 }
 
 /// The times for which a disk may finish nothing before a [`watch`] reports that.
@@ -50,18 +52,17 @@ pub fn watch(
     report: impl Fn(Stillness) + Send + 'static,
 ) -> std::io::Result<Watch> {
     let device = Device::of(directory);
-    let stop = Arc::new(AtomicBool::new(false));
+    let stop = Arc::<Bell>::default();
     let stopped = Arc::clone(&stop);
-    let thread = std::thread::Builder::new().name("disk-watch".to_owned()).spawn(milena_critical::thread(
-        "disk stall watch",
-        move || {
+    let thread = thread::spawn(
+        "disk-watch",
+        milena_host::critical::thread("disk stall watch", move || {
             begin();
             let mut meter = StallMeter::default();
             let mut standstills = Standstills::default();
             let mut last = Stillness::default();
             let mut before = Instant::now();
-            while !stopped.load(Ordering::Relaxed) {
-                std::thread::park_timeout(LOOK);
+            while !stopped.wait(LOOK) {
                 // A longer pause means that this process was stopped or got no CPU time.
                 let elapsed = std::mem::replace(&mut before, Instant::now()).elapsed().min(2 * LOOK);
                 let seen = meter.look(observe(&health, device.as_ref()), elapsed);
@@ -78,19 +79,15 @@ pub fn watch(
                 }
             }
             health.set_seen(None);
-        },
-    ))?;
-    Ok(Watch { stop, thread: Mutex::new(Some(thread)) })
+        }),
+    )?;
+    Ok(Watch { stop, thread: Some(thread) })
 }
 
 impl Drop for Watch {
     fn drop(&mut self) {
-        self.stop.store(true, Ordering::Relaxed);
-        if let Some(thread) = self.thread.get_mut().ok().and_then(Option::take) {
-            thread.thread().unpark();
-            // It can only have panicked, which it has logged.
-            let _ = thread.join();
-        }
+        self.stop.ring();
+        self.thread.take().into_iter().for_each(JoinHandle::join);
     }
 }
 

@@ -2,6 +2,7 @@
 //!
 //! A failed write makes its folder suspect. A probe then repeats what a log needs there, because a replica that has
 //! handed over writes nothing that could show the end of the fault.
+#![allow(clippy::disallowed_methods, reason = "it looks at a real device")]
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};

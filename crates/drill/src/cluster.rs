@@ -1,10 +1,11 @@
 //! Reads the cluster's metadata: brokers, controller, leaders, in-sync replicas.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use milena_admin::configs::{self, Kind};
 use milena_admin::failure::{Failure, Outcome};
 use milena_client::{Client, ClientOptions, Error, Target, Topic};
+use milena_host::Instant;
 use milena_wire::describe_quorum::{
     DescribeQuorumRequest, RequestPartitionData as PartitionData, RequestTopicData as TopicData,
 };

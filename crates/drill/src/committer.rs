@@ -1,7 +1,6 @@
 //! A group without members whose offsets are committed and fetched repeatedly.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use milena_client::{Client, Error, Target, offset_fetch_code};
 use milena_history_check::{Commit, Event, FetchedCommit, Outcome};
@@ -18,8 +17,6 @@ use crate::record::name;
 use crate::recorder::Recorder;
 use crate::shape::LoadShape;
 
-/// Pause between two commits, and between two fetches of the committed offset.
-const COMMIT_PAUSE: Duration = Duration::from_millis(5);
 /// The last versions that name topics by name.
 const COMMIT_BY_NAME: i16 = 9;
 const FETCH_BY_NAME: i16 = 9;
@@ -44,7 +41,7 @@ pub async fn commit(
     let group = committers_group(&shape.topic);
     for offset in 1.. {
         while *signal.borrow() && *end.borrow() < offset {
-            sleep(COMMIT_PAUSE).await;
+            sleep(shape.pause).await;
         }
         if !*signal.borrow() {
             return;
@@ -90,7 +87,7 @@ pub async fn commit(
             transaction: None,
             outcome: outcome(&result),
         }));
-        sleep(COMMIT_PAUSE).await;
+        sleep(shape.pause).await;
     }
 }
 
@@ -109,7 +106,7 @@ pub async fn ask_committed(
         if let Err(error) = fetch_committed(&client, &shape.topic, &recorder).await {
             recorder.errors("committer", error.name(), 1);
         }
-        sleep(COMMIT_PAUSE).await;
+        sleep(shape.pause).await;
     }
 }
 

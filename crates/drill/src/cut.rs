@@ -1,9 +1,10 @@
 //! Cuts in the network between brokers: whose packets are dropped, which way, and for how long.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use clap::ValueEnum;
 use milena_admin::failure::Outcome;
+use milena_host::Instant;
 use serde::Serialize;
 
 use crate::system::run;

@@ -1,12 +1,13 @@
 //! The final read of a round, which the checker needs to prove that no record was lost.
 
 use std::collections::BTreeMap;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use milena_admin::failure::{Failure, Outcome};
 use milena_admin::{TopicPartition, offsets};
 use milena_client::{Client, Consumer, OffsetSpec};
 use milena_history_check::{Driven, EndOffset, Event, Isolation};
+use milena_host::Instant;
 
 use crate::recorder::Recorder;
 use crate::shape::LoadShape;

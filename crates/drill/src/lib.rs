@@ -33,6 +33,16 @@ mod table;
 mod transactor;
 mod writer;
 
+/// The clients of a round, for the simulator of whole brokers.
+pub mod workload {
+    pub use crate::access::Access;
+    pub use crate::committer::fetch_committed;
+    pub use crate::last_read::last_read;
+    pub use crate::load::{Load, options};
+    pub use crate::recorder::Recorder;
+    pub use crate::shape::LoadShape;
+}
+
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -275,6 +285,7 @@ impl DrillArgs {
             }),
             partitions: self.partitions,
             shape: LoadShape {
+                pause: Duration::from_millis(5),
                 topic: String::new(),
                 partitions: self.partitions,
                 every: self.every,

@@ -1,7 +1,7 @@
 //! Ports of loopback that are kept for a broker, also while it is down.
 
 use std::fmt;
-use std::net::{TcpListener, UdpSocket};
+use std::net::UdpSocket;
 
 use milena_admin::failure::{Failure, Outcome};
 use milena_tool_common::platform;
@@ -12,7 +12,7 @@ pub const LOOPBACK: &str = "127.0.0.1";
 pub struct Port {
     number: u16,
     /// Bound, but not listening. Only Linux lets a broker listen beside it.
-    _socket: Option<TcpListener>,
+    _socket: Option<milena_transport::ServerSocket>,
     /// The port of UDP with this number. It keeps out another process like this one, which could bind beside `_socket`.
     _claim: Option<UdpSocket>,
 }

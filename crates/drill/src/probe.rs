@@ -5,10 +5,11 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use milena_client::{Client, ClientOptions, Error, Target};
 use milena_history_check::{Event, Micros, Outcome, Send};
+use milena_host::Instant;
 use milena_records::{BatchBuilder, Compression};
 use milena_wire::incremental_alter_configs::{
     AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 use std::sync::Mutex;
-use std::time::Instant;
 
 use milena_history_check::{Event, History, Micros};
+use milena_host::Instant;
 
 /// Collects the events of one round. Bounded by the length of the round and the rate of its load.
 pub struct Recorder {

@@ -2,12 +2,13 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use milena_admin::failure::Outcome;
 use milena_admin::topics;
 use milena_client::Topic;
 use milena_history_check::{self as check, Event, HistoryCheck, Micros};
+use milena_host::Instant;
 use serde::Serialize;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;

@@ -9,6 +9,8 @@ pub struct LoadShape {
     pub partitions: i32,
     /// Time between two records of a partition.
     pub every: Duration,
+    /// Time between two commits, and between two fetches of the committed offset. Transactions leave twice as much.
+    pub pause: Duration,
     /// Bytes of a record's value.
     pub record_size: usize,
     /// The longest time that the load's clients wait for an answer.

@@ -4,9 +4,10 @@ use std::future::poll_fn;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
 use std::task::Poll;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use milena_admin::failure::{Failure, Outcome};
+use milena_host::Instant;
 use milena_tool_common::platform;
 use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, geteuid, kill_process, test_kill_process, waitid};
 use tokio::signal::unix::SignalKind;

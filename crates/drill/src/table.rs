@@ -1,12 +1,13 @@
 //! A compacted topic whose keys are overwritten through all losses of power. Each must keep its last acknowledged value.
 
 use std::collections::BTreeMap;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use milena_admin::failure::{Failure, Outcome};
 use milena_admin::{TopicPartition, topics};
 use milena_client::{Client, Consumer, OffsetSpec, Producer, ProducerOptions, ProducerRecord};
 use milena_history_check::Isolation;
+use milena_host::Instant;
 use serde::Serialize;
 use tokio::sync::watch;
 

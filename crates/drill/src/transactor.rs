@@ -32,7 +32,7 @@ const PARTITIONS: i32 = 3;
 const RECORDS: i32 = 2;
 /// One in this many transactions is aborted.
 const ABORTED: u64 = 8;
-/// Pause between two tries, and between two transactions.
+/// Pause between two tries.
 const PAUSE: Duration = Duration::from_millis(10);
 /// How long a record is retried. Its transaction is given up after that.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(60);
@@ -88,7 +88,7 @@ pub async fn transact(
             continue;
         }
         is_known = it.transaction().await;
-        sleep(PAUSE).await;
+        sleep(2 * it.shape.pause).await;
     }
 }
 

@@ -2,6 +2,7 @@
 //! port for other nodes.
 //!
 //! What is spoken on a connection after its handshake belongs to `milena-requests` and `milena-peer`.
+#![cfg_attr(test, allow(clippy::disallowed_methods))]
 
 pub mod failed_logins;
 pub mod handshake;

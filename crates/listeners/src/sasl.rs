@@ -84,7 +84,7 @@ impl ListenerSasl {
         };
         let _turn = self.hashers.acquire().await;
         let sasl = Arc::clone(self);
-        let judged = tokio::task::spawn_blocking(move || {
+        let judged = milena_host::thread::spawn_blocking(move || {
             let step = login.step(&token, &sasl.known());
             (login, step)
         });

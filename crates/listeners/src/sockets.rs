@@ -12,6 +12,7 @@ use milena_config::quorum::join_address;
 use milena_metadata::Endpoint;
 use milena_security::MappingRules;
 use milena_server_common::access::AccessError;
+use milena_transport::ServerSocket;
 use milena_transport::{Refused, listen};
 use tracing::{info, warn};
 
@@ -101,7 +102,7 @@ pub enum ListenError {
 pub struct Bound {
     pub name: Arc<str>,
     /// One socket for each address of its host.
-    pub sockets: Vec<std::net::TcpListener>,
+    pub sockets: Vec<ServerSocket>,
     /// The endpoint that Metadata responses name.
     pub advertised: Endpoint,
     /// Key and certificates, if connections are encrypted.
@@ -217,7 +218,7 @@ pub fn open_for_peers(
     host: &str,
     port: u16,
     wildcard: Wildcard,
-) -> Result<(Vec<std::net::TcpListener>, u16), ListenError> {
+) -> Result<(Vec<ServerSocket>, u16), ListenError> {
     let failed = |source| ListenError::Peers { host: host.to_owned(), port, source };
     let sockets = bind_host(host, port, wildcard).map_err(|refused| failed(refused.source))?;
     for socket in &sockets {
@@ -247,7 +248,7 @@ fn bind_one(
     host: &str,
     port: u16,
     wildcard: Wildcard,
-) -> Result<Vec<std::net::TcpListener>, ListenError> {
+) -> Result<Vec<ServerSocket>, ListenError> {
     let (name, host) = (listener.to_owned(), host.to_owned());
     bind_host(&host, port, wildcard).map_err(|refused| match refused {
         Refused { address: Some(address), source } if source.kind() == io::ErrorKind::AddrInUse => {
@@ -267,6 +268,6 @@ pub enum Wildcard {
 }
 
 /// Binds the sockets of a configured host. Clients cannot connect yet.
-pub fn bind_host(host: &str, port: u16, wildcard: Wildcard) -> Result<Vec<std::net::TcpListener>, Refused> {
+pub fn bind_host(host: &str, port: u16, wildcard: Wildcard) -> Result<Vec<ServerSocket>, Refused> {
     milena_transport::bind(if is_any(host) && wildcard == Wildcard::BothFamilies { "" } else { host }, port)
 }

@@ -99,7 +99,7 @@ impl ListenerTls {
 
     /// Whether every client that checks the certificate refuses it for its age.
     pub fn has_expired(&self) -> bool {
-        self.current.load().server.certificate.expires < SystemTime::now()
+        self.current.load().server.certificate.expires < milena_host::clock::wall()
     }
 
     /// Why the files are not in use. The next start would serve them as they are.
@@ -224,7 +224,7 @@ impl ListenerTls {
         settings.check_renewal(
             &self.current.load().server.certificate,
             &new.certificate,
-            SystemTime::now(),
+            milena_host::clock::wall(),
         )?;
         Ok(new)
     }
@@ -293,7 +293,7 @@ fn days_to_warn_of(seconds_left: i64) -> Option<i64> {
 
 fn seconds_until(time: SystemTime) -> i64 {
     let seconds = |duration: Duration| i64::try_from(duration.as_secs()).unwrap_or(i64::MAX);
-    match time.duration_since(SystemTime::now()) {
+    match time.duration_since(milena_host::clock::wall()) {
         Ok(left) => seconds(left),
         Err(since) => -seconds(since.duration()),
     }

@@ -28,7 +28,7 @@ pub const IMPORTED: &str = "imported";
 /// Where Milena's files are for the configured directory `dir`: in [`OWN_FOLDER`] if it was imported, else in `dir`.
 pub fn own_root(dir: &Path) -> PathBuf {
     let inner = dir.join(OWN_FOLDER);
-    if inner.join(IMPORTED).exists() { inner } else { dir.to_owned() }
+    if crate::fs::exists(&inner.join(IMPORTED)) { inner } else { dir.to_owned() }
 }
 
 /// What the name of a folder in a data directory says; `None` if Kafka gives no folder such a name.

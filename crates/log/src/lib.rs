@@ -9,6 +9,7 @@
 //!
 //! What is left to others: which batches may be appended (`milena-records`, `milena-partition`), when to
 //! flush (`milena-replica`), and when to apply retention or write checkpoints (`milena-replica-manager`).
+#![cfg_attr(test, allow(clippy::disallowed_methods))]
 
 mod aborted;
 pub mod apache;

@@ -3,6 +3,7 @@
 //! The leader of each partition copies its batches ([`copier`]). The broker that coordinates the groups copies topics,
 //! settings, ACLs and offsets, and promotes ([`supervisor`]). Any broker takes an operator's commands. Nothing is ever
 //! written to a source, and a cluster without a mirror runs none of this.
+#![cfg_attr(test, allow(clippy::disallowed_methods))]
 
 mod check;
 mod commands;

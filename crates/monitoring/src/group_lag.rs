@@ -11,11 +11,12 @@ mod trend;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use milena_coordinators::groups::Coordination;
 use milena_group::{GroupState, GroupType, Groups};
+use milena_host::Instant;
 use milena_metadata::BrokerId;
 use milena_replica_manager::partitions::Partitions;
 use milena_reports::{GroupLag, OffsetAge, StorageReport, TopicLag};

@@ -1,4 +1,5 @@
 //! Interfaces for operators and monitoring: metrics, health endpoints and reports.
+#![cfg_attr(test, allow(clippy::disallowed_methods))]
 
 pub mod group_lag;
 mod host;

@@ -2,10 +2,11 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
 use milena_cluster::{Cluster, Explained};
+use milena_host::Instant;
 use milena_metadata::decide::{Decision, deletions, replacements};
 use milena_metadata::records::PartitionSet;
 use milena_metadata::{Image, Partition, PartitionEpoch, PublicTopicId, Record, Refusal, Topic};

@@ -1,14 +1,16 @@
 //! Measures this broker's links and disks for `milena doctor`.
 
 use std::collections::BTreeSet;
-use std::fs::File;
-use std::io::{self, Write};
+use std::io::{self, IoSlice};
 use std::path::Path;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use futures_util::future::join_all;
 use milena_cluster::liveness::{Liveness, broker};
+use milena_host::Instant;
+use milena_host::NodeLocal;
+use milena_log::fs::{self, Open};
 use milena_peer::Peers;
 use milena_quorum::NodeId;
 use milena_reports::probes::{BULK_BYTES, Link, ProbeReport};
@@ -71,7 +73,7 @@ async fn link(peers: &Peers, liveness: &Liveness, to: NodeId, address: String) -
 
 async fn syncs(services: &Services) -> Vec<(String, u64)> {
     // A disk that hangs holds one thread, however often the doctor asks.
-    static TURN: Mutex<()> = Mutex::const_new(());
+    static TURN: NodeLocal<Mutex<()>> = NodeLocal::new(Mutex::default);
     let Ok(turn) = timeout(STEP, TURN.lock()).await.map(Arc::new) else { return Vec::new() };
     let measure = |root: &Path| {
         let (root, turn) = (root.to_owned(), Arc::clone(&turn));
@@ -86,14 +88,14 @@ async fn syncs(services: &Services) -> Vec<(String, u64)> {
 }
 
 fn shortest_sync(root: &Path) -> io::Result<Duration> {
-    let path = root.join("milena.probe");
-    let mut file = File::create(&path)?;
-    let mut sync = || {
+    let (fs, path) = (fs::of_host(), root.join("milena.probe"));
+    let file = fs.open(&path, Open::Truncate)?;
+    let sync = || {
         let began = Instant::now();
-        file.write_all(b"\n").and_then(|()| file.sync_data()).map(|()| began.elapsed())
+        file.write_at(&[IoSlice::new(b"\n")], file.len()?).and_then(|_| file.sync()).map(|()| began.elapsed())
     };
     let shortest = sync().and_then(|first| Ok(if first < QUICK_SYNC { first } else { first.min(sync()?) }));
-    std::fs::remove_file(path).and(shortest)
+    fs.remove_file(&path).and(shortest)
 }
 
 fn ms(time: Duration) -> u64 {

@@ -3,8 +3,9 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
+use milena_host::Instant;
 use milena_reports::usage::{TopicSize, TopicUsers, UsageReport, UserCounts};
 use milena_requests::api::services::Services;
 use milena_server_common::excesses;

@@ -9,9 +9,8 @@ const HIGH: i32 = 8_192;
 /// Moves a socket to a high descriptor. Linux closes the descriptors of a dead process from the highest to the lowest;
 /// otherwise clients would notice the end first, and ask brokers that do not know of it yet. If descriptors are scarce,
 /// the socket stays as it is.
-pub(crate) fn closed_first<S: From<OwnedFd> + Into<OwnedFd>>(socket: S) -> S {
-    let low: OwnedFd = socket.into();
-    S::from(rustix::io::fcntl_dupfd_cloexec(&low, HIGH).unwrap_or(low))
+pub(crate) fn closed_first(low: OwnedFd) -> OwnedFd {
+    rustix::io::fcntl_dupfd_cloexec(&low, HIGH).unwrap_or(low)
 }
 
 #[cfg(test)]
@@ -24,7 +23,7 @@ mod tests {
     fn the_socket_is_the_same_under_a_higher_descriptor() {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let (low, at) = (listener.as_raw_fd(), listener.local_addr().unwrap());
-        let listener = closed_first(listener);
+        let listener = TcpListener::from(closed_first(listener.into()));
         let high = listener.as_raw_fd();
         // With a lower limit of descriptors the socket stays as it is.
         assert!(high >= HIGH || high == low, "{low} became {high}");

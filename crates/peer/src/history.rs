@@ -8,8 +8,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Mutex;
-use std::time::Instant;
 
+use milena_host::Instant;
 use milena_quorum::{Founding, NodeId};
 use tokio::sync::watch;
 

@@ -3,12 +3,12 @@
 use crate::history::{Guard, History, OTHER_HISTORY, ReadFounding};
 use crate::peer_stream::Caller;
 use crate::security::PeerSecurity;
+use milena_host::Instant;
 use milena_levels::Level;
 use milena_quorum::{Founding, NodeId};
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicI16, Ordering};
 use std::sync::{Arc, OnceLock};
-use std::time::Instant;
 use tonic::metadata::{Ascii, MetadataMap, MetadataValue};
 use tonic::{Request, Status};
 

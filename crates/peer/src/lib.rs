@@ -7,6 +7,7 @@
 //!
 //! Calls return boxed futures: rustc compiles the body of an `async fn` in the crate that awaits it, and with it much of
 //! tonic and hyper.
+#![cfg_attr(test, allow(clippy::disallowed_methods))]
 
 mod addresses;
 pub mod balance;

@@ -5,9 +5,10 @@ use crate::network::{APPEND_OPEN_TIMEOUT, PeerConfig, Purpose};
 use crate::peer_stream::IDLE_PING;
 use crate::purpose::Connector;
 use crate::security::PeerSecurity;
+use milena_host::Instant;
 use milena_quorum::{NodeId, Unreachable};
 use std::sync::Mutex;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use tonic::Status;
 use tonic::transport::{Channel, Endpoint};
 

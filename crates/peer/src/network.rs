@@ -11,6 +11,7 @@ use crate::security::{Mode, PeerSecurity};
 use futures_util::Stream;
 use futures_util::future::{BoxFuture, FutureExt};
 use futures_util::stream::{BoxStream, StreamExt};
+use milena_host::Instant;
 use milena_quorum::message::{
     AppendRequest, AppendResponse, CompareRequest, CompareResponse, RollBackRequest, SnapshotChunk,
     SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
@@ -20,7 +21,7 @@ use std::collections::BTreeMap;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use tonic::transport::Channel;
 use tonic::{Request, Response, Status};
 

@@ -21,9 +21,8 @@ use milena_quorum::message::{
 };
 use milena_quorum::{Inbound, Refused};
 use milena_scheduler::scheduled;
-use milena_transport::{Detached, Listener};
+use milena_transport::{Detached, Listener, ServerSocket};
 use std::io;
-use std::net::TcpListener;
 use std::pin::pin;
 use std::time::Duration;
 use thiserror::Error;
@@ -45,18 +44,18 @@ pub enum ServeError {
 
 /// Serves other nodes until `closing`, entirely on the current runtime; see [`serve_on`].
 pub async fn serve(
-    listener: TcpListener,
+    listener: impl Into<ServerSocket>,
     security: PeerSecurity,
     routes: Routes,
     closing: CancellationToken,
 ) -> Result<(), ServeError> {
-    serve_on(listener, security, routes, &Handle::current(), closing).await
+    serve_on(listener.into(), security, routes, &Handle::current(), closing).await
 }
 
 /// Serves other nodes until `closing`, and returns when all connections are closed; services end their streams at the
 /// same signal. Connections for bulk data run on the runtime `bulk`, the others on the current one.
 pub fn serve_on(
-    listener: TcpListener,
+    listener: ServerSocket,
     security: PeerSecurity,
     routes: Routes,
     bulk: &Handle,
@@ -65,13 +64,13 @@ pub fn serve_on(
     Box::pin(async move {
         let (to_bulk, for_bulk) = mpsc::channel(ACCEPTED);
         let (to_control, for_control) = mpsc::channel(ACCEPTED);
-        let listener = Listener::new(closed_first(listener))?;
+        let listener = Listener::new(listener.with_descriptor(closed_first))?;
         let accepting = accept(listener, to_bulk, to_control);
-        let accepting = tokio::spawn(milena_critical::task(
+        let accepting = tokio::spawn(milena_host::critical::task(
             "peer listener",
             closing.clone().run_until_cancelled_owned(accepting),
         ));
-        let bulk = bulk.spawn(milena_critical::task(
+        let bulk = bulk.spawn(milena_host::critical::task(
             "peer listener",
             serve_streams(for_bulk, security.clone(), routes.clone(), closing.clone()),
         ));

@@ -1,17 +1,19 @@
 //! The file operations that the log and the snapshots need, behind a trait so that a test can make any of them fail.
 
-mod direct;
-
-use std::fs;
-use std::io;
-use std::os::unix::fs::FileExt;
+use std::io::{self, IoSlice};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use milena_disk::{Health, Kind};
-use tokio::task::{JoinError, spawn_blocking};
+use milena_host::thread::spawn_blocking;
+use milena_log::fs::{self, File, FileSystem, Open};
+use tokio::task::JoinError;
 
 pub(crate) use milena_disk::SECTOR;
+
+/// What direct writes have stored is read into the page cache in steps of this length, for followers that lag and for the
+/// next start.
+const READ_BACK: u64 = 64 << 10;
 
 /// A directory tree whose synced contents survive a crash.
 pub(crate) trait Disk: Send + Sync + 'static {
@@ -67,68 +69,56 @@ pub(crate) trait DiskFile: Send + Sync {
     fn len(&self) -> io::Result<u64>;
 }
 
-/// The operating system's files; operations that change them are recorded in `health` while they are in progress.
-#[derive(Default)]
-pub(crate) struct RealDisk {
+/// The files of the node's machine; operations that change them are recorded in `health` while they are in progress.
+#[derive(Clone)]
+pub(crate) struct HostDisk {
+    fs: Arc<dyn FileSystem>,
     health: Arc<Health>,
 }
 
-impl RealDisk {
+impl HostDisk {
     pub(crate) fn new(health: Arc<Health>) -> Self {
-        Self { health }
+        Self { fs: fs::of_host(), health }
+    }
+
+    fn file(&self, file: Arc<dyn File>, direct_path: Option<&Path>) -> Arc<dyn DiskFile> {
+        Arc::new(HostFile { disk: self.clone(), file, direct_path: direct_path.map(Path::to_owned) })
     }
 }
 
-impl Disk for RealDisk {
+impl Disk for HostDisk {
     fn create_dir(&self, path: &Path) -> io::Result<bool> {
-        if path.is_dir() {
-            return Ok(false);
-        }
-        fs::create_dir_all(path).map(|()| true)
+        let is_missing = |it: &&Path| !it.is_empty() && !self.fs.stat(it).is_ok_and(|it| it.is_dir);
+        let missing = Vec::from_iter(path.ancestors().take_while(is_missing));
+        missing.iter().rev().try_for_each(|it| self.fs.create_dir(it)).map(|()| !missing.is_empty())
     }
 
     fn list(&self, dir: &Path) -> io::Result<Vec<PathBuf>> {
-        let mut files = Vec::new();
-        for entry in fs::read_dir(dir)? {
-            let entry = entry?;
-            if entry.file_type()?.is_file() {
-                files.push(entry.path());
-            }
-        }
-        Ok(files)
+        Ok(self.fs.list(dir)?.iter().filter(|it| !it.stat.is_dir).map(|it| dir.join(&it.name)).collect())
     }
 
     fn create(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
-        let mut options = fs::OpenOptions::new();
-        options.read(true).write(true).create(true).truncate(true);
-        let file = self.health.until_room(Kind::Change, || options.open(path))?;
-        Ok(Arc::new(RealFile { file, is_direct: false, health: Arc::clone(&self.health) }))
+        Ok(self.file(self.health.until_room(Kind::Change, || self.fs.open(path, Open::Truncate))?, None))
     }
 
     fn open(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
-        let file = fs::OpenOptions::new().read(true).write(true).open(path)?;
-        Ok(Arc::new(RealFile { file, is_direct: false, health: Arc::clone(&self.health) }))
+        Ok(self.file(self.fs.open(path, Open::Existing)?, None))
     }
 
     fn open_direct(&self, path: &Path) -> Option<Arc<dyn DiskFile>> {
-        Some(Arc::new(RealFile {
-            file: milena_disk::open_direct(path)?,
-            is_direct: true,
-            health: Arc::clone(&self.health),
-        }))
+        Some(self.file(self.fs.open_direct(path)?, Some(path)))
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
-        self.health.until_room(Kind::Change, || fs::rename(from, to))
+        self.health.until_room(Kind::Change, || self.fs.rename(from, to))
     }
 
     fn remove(&self, path: &Path) -> io::Result<()> {
-        fs::remove_file(path)
+        self.fs.remove_file(path)
     }
 
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {
-        let dir = fs::File::open(dir)?;
-        self.health.during(Kind::Sync, || dir.sync_all())
+        self.health.during(Kind::Sync, || self.fs.sync_dir(dir))
     }
 
     fn again_with_room(&self, act: &mut dyn FnMut() -> io::Result<()>) -> io::Result<()> {
@@ -140,45 +130,50 @@ impl Disk for RealDisk {
     }
 }
 
-struct RealFile {
-    file: fs::File,
-    is_direct: bool,
-    health: Arc<Health>,
+struct HostFile {
+    disk: HostDisk,
+    file: Arc<dyn File>,
+    /// Set if its writes go past the page cache. That writes a whole page or more for each flush, however short the new
+    /// records are.
+    direct_path: Option<PathBuf>,
 }
 
-impl DiskFile for RealFile {
+impl DiskFile for HostFile {
     fn write_at(&self, position: u64, bytes: &[u8]) -> io::Result<()> {
+        let write = |bytes: &[u8]| fs::write_all_at(&*self.file, &mut [IoSlice::new(bytes)], position);
+        let Some(path) = &self.direct_path else {
+            return self.disk.health.until_room(Kind::Change, || write(bytes));
+        };
+        let mut buffer = vec![0; bytes.len() + SECTOR];
+        let start = buffer.as_ptr().addr().wrapping_neg() % SECTOR;
+        let aligned = &mut buffer[start..start + bytes.len()];
+        aligned.copy_from_slice(bytes);
         // A direct write waits for the device, as a sync does.
-        let kind = if self.is_direct { Kind::Sync } else { Kind::Change };
-        self.health.until_room(kind, || match self.is_direct {
-            true => direct::write_at(&self.file, position, bytes),
-            false => self.file.write_all_at(bytes, position),
-        })
+        self.disk.health.until_room(Kind::Sync, || write(aligned))?;
+        let [from, to] = [position, position + bytes.len() as u64].map(|at| at - at % READ_BACK);
+        if from < to {
+            self.disk.fs.read_ahead(path, from..to);
+        }
+        Ok(())
     }
 
     fn read_at(&self, position: u64, into: &mut [u8]) -> io::Result<usize> {
-        let mut done = 0;
-        while done < into.len() {
-            match self.file.read_at(&mut into[done..], position + done as u64) {
-                Ok(0) => break,
-                Ok(n) => done += n,
-                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-                Err(error) => return Err(error),
-            }
-        }
-        Ok(done)
+        let mut bytes = Vec::new();
+        fs::read_up_to(&*self.file, &mut bytes, position, into.len())?;
+        into[..bytes.len()].copy_from_slice(&bytes);
+        Ok(bytes.len())
     }
 
     fn sync(&self) -> io::Result<()> {
-        self.health.during(Kind::Sync, || self.file.sync_data())
+        self.disk.health.during(Kind::Sync, || self.file.sync())
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
-        self.health.during(Kind::Change, || self.file.set_len(len))
+        self.disk.health.during(Kind::Change, || self.file.set_len(len))
     }
 
     fn len(&self) -> io::Result<u64> {
-        Ok(self.file.metadata()?.len())
+        self.file.len()
     }
 }
 

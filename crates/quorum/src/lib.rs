@@ -6,6 +6,7 @@
 //!
 //! openraft implements the consensus and is hidden by this crate: none of its types is in the public interface, and
 //! [`Network`] and [`Inbound`] use the messages of `proto/raft.proto`.
+#![cfg_attr(test, allow(clippy::disallowed_methods))]
 
 mod answered;
 mod candidacy;

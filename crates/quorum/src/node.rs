@@ -4,7 +4,7 @@ mod load;
 mod start;
 
 use crate::config::NodeConfig;
-use crate::disk::{Disk, RealDisk, run_blocking};
+use crate::disk::{Disk, HostDisk, run_blocking};
 use crate::error::OpenError;
 use crate::group::{GroupHandle, Proposer};
 use crate::history::rollback;
@@ -47,7 +47,7 @@ impl Node {
     /// Opens the directory: replays the log and opens the applied state. Only the log's writer runs afterwards.
     pub fn open(config: NodeConfig) -> BoxFuture<'static, Result<Node, OpenError>> {
         Box::pin(async move {
-            let disk = RealDisk::new(Arc::clone(&config.disk_health));
+            let disk = HostDisk::new(Arc::clone(&config.disk_health));
             Node::open_on(Arc::new(disk), config).await
         })
     }
@@ -149,7 +149,7 @@ impl Node {
                 wal.mark_end();
             };
             // Joins the log's writer. If that panicked, the panic was logged.
-            let _ = tokio::task::spawn_blocking(close).await;
+            let _ = milena_host::thread::spawn_blocking(close).await;
         })
     }
 }

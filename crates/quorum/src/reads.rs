@@ -28,7 +28,7 @@ impl Reads {
     /// Starts the task that serves the readers; it ends with the last handle.
     pub(crate) fn spawn(raft: Raft, history: &Arc<History>) -> Reads {
         let (ask, asked) = mpsc::channel(WAITING);
-        tokio::spawn(milena_critical::task("Raft reads", serve(raft, Arc::downgrade(history), asked)));
+        tokio::spawn(milena_host::critical::task("Raft reads", serve(raft, Arc::downgrade(history), asked)));
         Reads { ask }
     }
 

@@ -41,7 +41,7 @@ impl AsyncRuntime for Runtime {
         T: Future + OptionalSend + 'static,
         T::Output: OptionalSend + 'static,
     {
-        TokioRuntime::spawn(milena_critical::task("Raft", future))
+        TokioRuntime::spawn(milena_host::critical::task("Raft", future))
     }
 
     fn sleep(duration: Duration) -> Self::Sleep {

@@ -10,7 +10,7 @@ use milena_state_machine::{Changes, GroupId, NodeId};
 
 use crate::config::NodeConfig;
 use crate::convert::{entry_from_raw, entry_to_raw, log_id_of, position};
-use crate::disk::RealDisk;
+use crate::disk::HostDisk;
 use crate::error::OpenError;
 use crate::history::rollback;
 use crate::machine::StateMachine;
@@ -26,7 +26,7 @@ pub(crate) const SKIPPED_TERMS: u64 = 100_000;
 
 /// Log and snapshots of a stopped node. The caller holds the lock of its directory.
 pub struct StoredLog {
-    disk: Arc<RealDisk>,
+    disk: Arc<HostDisk>,
     dir: PathBuf,
     wal: Wal,
 }
@@ -42,11 +42,11 @@ impl StoredLog {
     /// Opens the log in `data_dir`; `None` if it has none. An unfinished write at its end is cut off, as at a start.
     pub fn open(data_dir: &Path) -> Result<Option<Self>, OpenError> {
         let dir = data_dir.join("raft");
-        if !dir.try_exists().map_err(OpenError::io("look at", &dir))? {
+        if !milena_log::fs::try_exists(&dir).map_err(OpenError::io("look at", &dir))? {
             return Ok(None);
         }
         let config = NodeConfig::single(data_dir, NodeId(0));
-        let disk = Arc::new(RealDisk::new(config.disk_health));
+        let disk = Arc::new(HostDisk::new(config.disk_health));
         let (wal, _) = Wal::open(disk.clone(), &dir, config.segment_bytes)?;
         Ok(Some(Self { disk, dir, wal }))
     }

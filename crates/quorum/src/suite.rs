@@ -1,7 +1,7 @@
 //! Runs openraft's own storage tests on this log and state machine.
 
 use crate::candidacy::Candidacy;
-use crate::disk::RealDisk;
+use crate::disk::HostDisk;
 use crate::log_store::{LogStore, QUEUED_KIB};
 use crate::machine::{StateMachine, Unreadable};
 use crate::state::{Amount, Applier, StateStore, StateWriter, StateWriterSetup};
@@ -39,7 +39,7 @@ struct Builder;
 impl StoreBuilder<Types, LogStore, Applier, TempDir> for Builder {
     async fn build(&self) -> Result<(TempDir, LogStore, Applier), StorageError<Types>> {
         let dir = TempDir::new().unwrap();
-        let disk = Arc::new(RealDisk::default());
+        let disk = Arc::new(HostDisk::new(Arc::default()));
         let group = GroupId::CLUSTER;
         let (wal, _) = Wal::open(disk.clone(), dir.path(), 4096).unwrap();
         let state =

@@ -2,10 +2,12 @@
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
 use milena_config::SchemaRules;
+use milena_host::Instant;
+use milena_host::NodeLocal;
 use milena_records::{BatchHeader, BatchRecords, Prefixes};
 use milena_registry::validation::{self, Violations};
 use milena_security::Client;
@@ -21,7 +23,7 @@ const MOST: usize = 1_000;
 /// A client is named once in this time for each topic.
 const INTERVAL: Duration = Duration::from_secs(60);
 /// Limits the batches that are inflated at one time.
-static THREADS: Semaphore = Semaphore::const_new(4);
+static THREADS: NodeLocal<Semaphore> = NodeLocal::new(|| Semaphore::new(4));
 
 /// A batch for a topic with rules.
 pub struct Batch {
@@ -88,9 +90,10 @@ impl RegistryManager {
 
     async fn check_apart(self: &Arc<Self>, batches: &Arc<Vec<Batch>>) -> Vec<Violations> {
         let (manager, all, thread) = (Arc::clone(self), Arc::clone(batches), THREADS.acquire().await);
-        let checked =
-            tokio::task::spawn_blocking(move || (all.iter().map(|it| manager.check(it)).collect(), thread).0)
-                .await;
+        let checked = milena_host::thread::spawn_blocking(move || {
+            (all.iter().map(|it| manager.check(it)).collect(), thread).0
+        })
+        .await;
         checked.unwrap_or_else(|_| {
             batches.iter().map(|_| whole_batch("its check has panicked; see the broker's log")).collect()
         })

@@ -2,6 +2,7 @@
 //!
 //! Every node has a [`SchemaStore`]. A broker's [`RegistryManager`] answers from its own copy of the state, and passes a
 //! request that changes something to the leader, which decides it again in turn with all others.
+#![cfg_attr(test, allow(clippy::disallowed_methods))]
 
 mod batches;
 mod formation;

@@ -6,6 +6,7 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use hyper::Method;
 use hyper::header::{ACCEPT, CONTENT_TYPE};
+use milena_host::NodeLocal;
 use milena_http::api::{header, media_type, response};
 use milena_http::limits::{BodyError, BodyMemory};
 use milena_http::{HttpPages, HttpPeer, HttpRequest, HttpResponse};
@@ -21,7 +22,7 @@ const JSON: [&str; 3] =
 /// Longest wait for a body.
 const BODY_TIMEOUT: Duration = Duration::from_secs(30);
 /// Limits the bytes of all bodies.
-static MEMORY: BodyMemory = BodyMemory::new(16 * MAX_BODY_BYTES);
+static MEMORY: NodeLocal<BodyMemory> = NodeLocal::new(|| BodyMemory::new(16 * MAX_BODY_BYTES));
 
 /// The pages of the registry's port.
 pub struct RegistryPages(pub Arc<RegistryManager>);

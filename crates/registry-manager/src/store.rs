@@ -78,7 +78,7 @@ impl SchemaStore {
     /// Does work that may take long apart from the threads that serve clients.
     pub(crate) async fn apart(&self, decide: Box<dyn FnOnce() -> Outcome + Send>) -> Outcome {
         let thread = Arc::clone(&self.threads).acquire_owned().await;
-        let decided = tokio::task::spawn_blocking(move || (decide(), thread).0).await;
+        let decided = milena_host::thread::spawn_blocking(move || (decide(), thread).0).await;
         decided.unwrap_or_else(|_| {
             Code::Internal.because("the request has caused a panic; see the broker's log").into()
         })

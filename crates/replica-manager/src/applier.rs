@@ -8,12 +8,14 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use milena_cluster::Committed;
 use milena_config::tables::RETIRED_TOPIC_SETTINGS;
 use milena_config::{BrokerConfig, Layer, TopicConfig, agreement};
 use milena_group::TopicId;
+use milena_host::Instant;
+use milena_host::waiting::block_on;
 use milena_log::recovery::{Others, Policy, Step};
 use milena_log::{Error, LastShutdown, Reason};
 use milena_metadata::decide::{broker_files, omitted};
@@ -25,6 +27,7 @@ use milena_server_common::settings::Settings;
 use milena_server_common::task::{self, Task};
 use milena_server_common::view::View;
 use milena_wire::Uuid;
+use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, error, info, warn};
 
@@ -216,7 +219,8 @@ impl Applier {
             removed_dirs.extend(self.drop_topic(topic));
         }
         let renamed = Vec::from_iter(delta.renamed.iter().flat_map(|id| self.partitions.of_topic(*id)));
-        let successors = Vec::from_iter(renamed.iter().map(|it| (it, it.successor.blocking_lock())));
+        let successors =
+            Vec::from_iter(renamed.iter().map(|it| (it, block_on(&Handle::current(), it.successor.lock()))));
         if !delta.renamed.is_empty() {
             delta.renamed.iter().for_each(|id| self.release_topic(*id));
             self.data_dirs.follow_names(&image);

@@ -45,7 +45,7 @@ impl CopyHolder for CopyService {
         let (key, from) =
             (PartitionKey::from_message(&request.key.unwrap_or_default()), Offset(request.offset));
         let (replica, data_dirs) = (self.partitions.get(key.topic, key.index), Arc::clone(&self.data_dirs));
-        let read = self.runtime.spawn_blocking(move || {
+        let read = milena_host::thread::spawn_blocking_on(&self.runtime, move || {
             let Some(replica) = replica else {
                 let mut dirs =
                     data_dirs.all().iter().filter(|it| !it.has_failed() && request.digest_to.is_none());
@@ -68,7 +68,7 @@ impl CopyHolder for CopyService {
 
     async fn ends(&self, request: EndsRequest) -> EndsResponse {
         let (partitions, data_dirs) = (Arc::clone(&self.partitions), Arc::clone(&self.data_dirs));
-        let ends = self.runtime.spawn_blocking(move || {
+        let ends = milena_host::thread::spawn_blocking_on(&self.runtime, move || {
             match request.writes_checkpoints && data_dirs.try_checkpoint(&partitions).is_err() {
                 true => Vec::new(),
                 false => own_ends(&partitions, request),

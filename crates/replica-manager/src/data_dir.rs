@@ -17,7 +17,7 @@ use std::sync::{Arc, Mutex, OnceLock};
 use bytes::Bytes;
 use milena_disk::Health;
 use milena_levels::Level;
-use milena_log::fs::{FileSystem, RealFs, WatchedFs};
+use milena_log::fs::{self, FileSystem, WatchedFs};
 use milena_log::{
     Checkpoint, CheckpointEntry, Error, LastRun, LastShutdown, LogDir, MetaProperties, Reason, Storage,
     Synced, TopicId,
@@ -77,11 +77,11 @@ impl DataDir {
     /// As [`Self::open`], for one of the directories `all`. Its journal may have records of a log that was moved to
     /// another one.
     pub fn open_among(root: &Path, all: &[&Path], open_files: usize) -> Result<Self, Error> {
-        Self::open_on(RealFs, root, all, open_files)
+        Self::open_on(fs::of_host(), root, all, open_files)
     }
 
     fn open_on(
-        unwatched: impl FileSystem + Clone + 'static,
+        unwatched: Arc<dyn FileSystem>,
         root: &Path,
         all: &[&Path],
         open_files: usize,
@@ -97,7 +97,7 @@ impl DataDir {
             source,
         })?;
         let (stopped_at, is_copy) = (root.stopped_at(), root.is_copy());
-        root.rewrite_lost_writes(&unwatched)?;
+        root.rewrite_lost_writes(&*unwatched)?;
         // The failure has freed the ballast.
         root.replay_journal(all)
             .or_else(|it| if it.is_full() { root.replay_journal(all) } else { Err(it) })?;
@@ -182,7 +182,7 @@ impl DataDir {
 
     /// Whether the directory has a Raft log. A voter that lost its log must not vote as if it had never voted.
     pub fn has_raft_log(&self) -> bool {
-        self.raft_dir().exists()
+        fs::exists(&self.raft_dir())
     }
 
     /// Where the Raft groups keep their logs and states.
@@ -376,9 +376,8 @@ impl DataDir {
 
     /// Size of the volume and its available space, in bytes.
     pub fn volume_bytes(&self) -> Option<(i64, i64)> {
-        let volume = rustix::fs::statvfs(self.root()).ok()?;
-        let bytes = |blocks: u64| i64::try_from(blocks.saturating_mul(volume.f_frsize)).unwrap_or(i64::MAX);
-        Some((bytes(volume.f_blocks), bytes(volume.f_bavail)))
+        let volume = fs::of_host().space(self.root())?;
+        Some([volume.total, volume.free].map(|it| it.try_into().unwrap_or(i64::MAX)).into())
     }
 
     /// Closes files that were not used since the last call.

@@ -5,10 +5,11 @@
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use futures_util::future::join_all;
 use milena_cluster::Cluster;
+use milena_host::Instant;
 use milena_metadata::decide::{Decision, deletions, protection};
 use milena_metadata::deletion::OwedMarker;
 use milena_metadata::{Image, Topic};

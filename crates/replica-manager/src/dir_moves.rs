@@ -8,9 +8,10 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use milena_disk::SpaceLevel;
+use milena_host::Instant;
 use milena_log::Relocation;
 use milena_server_common::settings::Settings;
 use milena_server_common::task;
@@ -126,9 +127,8 @@ impl Mover {
         queued.has_changed = true;
         if !std::mem::replace(&mut queued.has_thread, true) {
             let mover = self.clone();
-            std::thread::spawn(task::critical_thread("moves between directories", move || {
-                mover.run(folders)
-            }));
+            let moving = task::critical_thread("moves between directories", move || mover.run(folders));
+            milena_host::thread::spawn("dir-moves", moving).expect("a thread can be started");
         }
     }
 
@@ -253,7 +253,7 @@ impl Mover {
                 it.copied_bytes.fetch_add(bytes, Ordering::Relaxed);
                 return true;
             };
-            std::thread::sleep(wait.min(LONGEST_PAUSE));
+            milena_host::waiting::sleep(wait.min(LONGEST_PAUSE));
         }
         false
     }

@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use crate::replica::Replica;
-use crate::sync_threads;
+use milena_host::sync_threads;
 
 /// Most flushes under way. Each takes a thread.
 const CONCURRENT_FLUSHES: usize = 32;

@@ -4,11 +4,13 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use futures_util::future::{join, join_all};
 use futures_util::stream::{self, StreamExt};
 use milena_disk::SpaceLevel;
+use milena_host::Instant;
+use milena_host::waiting::block_on;
 use milena_server_common::clock;
 use milena_server_common::settings::Settings;
 use milena_server_common::task;
@@ -101,7 +103,7 @@ impl Housekeeping {
         check_files(&all, &touched, &mut due);
         let next_round_ms = clock::monotonic_ms() + pause.as_millis() as i64;
         let by_time = stream::iter(all.iter().filter(|it| it.owes_flush_by_time(next_round_ms)));
-        Handle::current().block_on(by_time.map(Replica::flush).buffer_unordered(TIMED_FLUSHES).count());
+        block_on(&Handle::current(), by_time.map(Replica::flush).buffer_unordered(TIMED_FLUSHES).count());
         for replica in &touched {
             replica.forget_recent();
             replica.flush_by_roll();

@@ -2,14 +2,15 @@
 //! that arrive meanwhile share the next.
 
 use std::sync::{Arc, Mutex};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
+use milena_host::Instant;
+use milena_host::sync_threads;
 use milena_log::Storage;
 use tokio::runtime::Handle;
 use tokio::sync::Notify;
 
 use crate::replica::Replica;
-use crate::sync_threads;
 
 /// It has a thread only while replicas wait.
 pub(crate) struct JournalWriter {

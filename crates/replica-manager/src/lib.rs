@@ -1,4 +1,5 @@
 //! The partitions of this broker: logs and data directories, replication, cleaning, retention.
+#![cfg_attr(test, allow(clippy::disallowed_methods))]
 
 pub mod applier;
 mod applier_queue;
@@ -29,7 +30,6 @@ pub mod replication;
 pub mod scrubber;
 pub mod spare_space;
 pub mod strays;
-mod sync_threads;
 #[cfg(test)]
 mod testing;
 pub mod unwritable;

@@ -4,11 +4,12 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use futures_util::future::join_all;
 use milena_cluster::Controller;
 use milena_cluster::liveness::{Liveness, node};
+use milena_host::Instant;
 use milena_metadata::decide::longest_log::{self, LogEnd};
 use milena_metadata::decide::{Decision, lost_ends};
 use milena_metadata::{BrokerEpoch, BrokerId, Image, Partition, Refusal};
@@ -66,7 +67,9 @@ impl LongestLog {
                 let end = LogEnd { broker_epoch, leader_epoch, end, high_watermark };
                 Some((PartitionKey::of(replica), end))
             };
-            let ends = self.own.runtime.spawn_blocking(move || Vec::from_iter(all.iter().filter_map(end)));
+            let ends = milena_host::thread::spawn_blocking_on(&self.own.runtime, move || {
+                Vec::from_iter(all.iter().filter_map(end))
+            });
             let (ends, config) = (ends.await.unwrap_or_default(), self.settings.broker().clone());
             let image = Arc::clone(&self.own.partitions.view().image());
             let replicas = |key: PartitionKey| {

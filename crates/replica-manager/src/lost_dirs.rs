@@ -87,7 +87,7 @@ impl LostDirs {
         if !unreported.is_empty() {
             // In the background: this writes to the other directories, and one of them may hang.
             let data_dirs = Arc::clone(&self.data_dirs);
-            tokio::task::spawn_blocking(move || data_dirs.suspect_if_failed());
+            milena_host::thread::spawn_blocking(move || data_dirs.suspect_if_failed());
             self.report(&unreported).await?;
         }
         // If the first directory has failed, the broker stops anyway, for a reason reported elsewhere.
@@ -172,12 +172,13 @@ impl LostDirs {
         }
         // Closing a replica answers the requests that wait for it. It runs on its own thread, because another thread
         // may hang with the disk while it holds the replica's lock.
-        std::thread::spawn(task::critical_thread("lost directories", move || {
+        let abandon = task::critical_thread("lost directories", move || {
             for replica in &lost {
                 note(replica);
                 replica.abandon();
             }
-        }));
+        });
+        milena_host::thread::spawn("lost-dirs", abandon).expect("a thread can be started");
     }
 
     /// Lost replicas that the metadata does not list as lost. The image is read before the list of lost replicas: when

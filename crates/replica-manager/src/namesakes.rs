@@ -3,8 +3,9 @@
 
 use std::collections::BTreeMap;
 use std::sync::Mutex;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
+use milena_host::Instant;
 pub use milena_reports::merge::{CLIENT_ID, ClientRole};
 use milena_wire::Uuid;
 

@@ -3,12 +3,14 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::{Mutex, OnceLock};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::join_all;
 use milena_cluster::Committed;
 use milena_cluster::liveness::node;
+use milena_host::Instant;
+use milena_host::waiting::block_on;
 use milena_metadata::BrokerId;
 use milena_peer::Peers;
 use milena_peer::replica::message::{ReadRequest, ReadResponse};
@@ -58,13 +60,13 @@ impl RepairSources {
         let (image, request) = (self.committed.image(), request(topic, key, from));
         let replicas = image.stored_partition(key.topic, key.index).into_iter().flat_map(|it| &it.replicas);
         let reads = replicas.filter(|id| **id != self.broker).map(|id| self.read_one(*id, &request));
-        self.runtime.block_on(join_all(reads)).into_iter().flatten().map(|it| it.records).collect()
+        block_on(&self.runtime, join_all(reads)).into_iter().flatten().map(|it| it.records).collect()
     }
 
     /// As [`Self::read`], for the leader alone; `None` if it does not answer, or cannot read its log at all.
     pub(crate) fn read_only_leader(&self, topic: &str, key: PartitionKey, from: Offset) -> Option<Bytes> {
         let leader = self.committed.image().stored_partition(key.topic, key.index)?.leader?;
-        let answer = self.runtime.block_on(self.read_one(leader, &request(topic, key, from)))?;
+        let answer = block_on(&self.runtime, self.read_one(leader, &request(topic, key, from)))?;
         (answer.error != NOT_OPEN).then_some(answer.records)
     }
 

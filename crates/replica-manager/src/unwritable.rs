@@ -5,9 +5,10 @@
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use milena_disk::SpaceLevel;
+use milena_host::Instant;
 use milena_metadata::Image;
 use milena_reports::WriteFault;
 

@@ -17,7 +17,7 @@ use std::sync::{Arc, OnceLock};
 use std::task::{Context, Wake, Waker};
 use std::time::Duration;
 
-use milena_critical::Task;
+use milena_host::critical::Task;
 use tokio::runtime::{Handle, RuntimeFlavor};
 
 use crate::queue::Queue;
@@ -32,7 +32,7 @@ pub fn start(data: &Handle, control: &Handle) {
     if data.metrics().num_workers() > 1 {
         QUEUE.get_or_init(|| {
             let queue = Queue::start(data);
-            control.spawn(milena_critical::task("scheduler", watcher::watch(queue)));
+            control.spawn(milena_host::critical::task("scheduler", watcher::watch(queue)));
             queue
         });
     }

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, OnceLock};
 
 use async_task::Runnable;
-use milena_critical::Task;
+use milena_host::critical::Task;
 use tokio::runtime::Handle;
 use tokio::sync::Notify;
 use tokio::task::{Id, try_id};
@@ -43,7 +43,7 @@ impl Queue {
             runner_id: OnceLock::new(),
             blocked: Notify::new(),
         }));
-        runtime.spawn(milena_critical::task("scheduler", queue.run()));
+        runtime.spawn(milena_host::critical::task("scheduler", queue.run()));
         queue
     }
 

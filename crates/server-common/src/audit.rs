@@ -5,8 +5,9 @@ mod records;
 
 use std::collections::HashMap;
 use std::sync::Mutex;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
+use milena_host::Instant;
 use milena_reports::AUDIT_LOG as TARGET;
 use milena_security::{Client, Operation, ResourceType, Rule};
 use tracing::{debug, info};

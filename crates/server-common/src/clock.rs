@@ -1,8 +1,9 @@
 //! Clocks. They are read here and passed to pure code as numbers.
 
-use std::sync::{LazyLock, Mutex};
-use std::time::Instant;
+use std::sync::Mutex;
 
+use milena_host::Instant;
+use milena_host::NodeLocal;
 use milena_peer::liveness::{agreed_clock, own_unix_ms};
 use tracing::{info, warn};
 
@@ -13,11 +14,11 @@ pub fn unix_ms() -> i64 {
     agreed_clock().map_or(own_ms, |it| it.time_ms(own_ms, since_boot_ms()))
 }
 
-static START: LazyLock<Instant> = LazyLock::new(Instant::now);
+static START: NodeLocal<Instant> = NodeLocal::new(Instant::now);
 
 /// The node starts.
 pub fn begin() {
-    LazyLock::force(&START);
+    monotonic_ms();
     unix_ms_for_ages();
 }
 
@@ -67,7 +68,7 @@ pub fn has_shown(unix_ms: i64) {
     CLOCK.lock().unwrap().last.get_or_insert((unix_ms, since_boot_ms()));
 }
 
-static CLOCK: Mutex<DelayedClock> = Mutex::new(DelayedClock::NEW);
+static CLOCK: NodeLocal<Mutex<DelayedClock>> = NodeLocal::new(|| Mutex::new(DelayedClock::NEW));
 
 /// Milliseconds on a clock that continues while the machine is suspended.
 fn since_boot_ms() -> i64 {

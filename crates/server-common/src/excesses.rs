@@ -2,9 +2,11 @@
 
 use std::collections::BTreeMap;
 use std::sync::Mutex;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use milena_config::budgets::{Budget, Budgets, Excess};
+use milena_host::Instant;
+use milena_host::NodeLocal;
 use milena_reports::usage::ExcessReport;
 use tracing::warn;
 
@@ -15,7 +17,7 @@ const KEPT: Duration = Duration::from_secs(600);
 /// Most subjects of one budget that are logged and reported. Clients choose the names of topics.
 const MOST: usize = 100;
 
-static EXCESSES: Mutex<BTreeMap<Budget, Excesses>> = Mutex::new(BTreeMap::new());
+static EXCESSES: NodeLocal<Mutex<BTreeMap<Budget, Excesses>>> = NodeLocal::new(Mutex::default);
 
 #[derive(Default)]
 struct Excesses {

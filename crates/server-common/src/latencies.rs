@@ -1,8 +1,9 @@
 //! How long requests take, and in which step.
 
 use std::sync::{Mutex, OnceLock};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
+use milena_host::Instant;
 use milena_wire::ApiKey;
 
 use crate::meters::Counter;

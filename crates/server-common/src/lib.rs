@@ -2,6 +2,7 @@
 //! authorizer and the timeline of events.
 //!
 //! It knows no socket of a client and no Raft group.
+#![cfg_attr(test, allow(clippy::disallowed_methods))]
 
 pub mod access;
 pub mod audit;

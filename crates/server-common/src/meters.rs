@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
+use milena_host::NodeLocal;
 use milena_metadata::{BrokerId, Partition, PartitionChanged};
 use milena_wire::ApiKey;
 
@@ -17,7 +18,7 @@ const MOST_SOFTWARE: usize = 200;
 const SOFTWARE_LENGTH: usize = 64;
 
 /// Error codes in the responses of this process. Responses are encoded in places that have no part of the broker.
-static ERRORS: Mutex<BTreeMap<(ApiKey, i16), u64>> = Mutex::new(BTreeMap::new());
+static ERRORS: NodeLocal<Mutex<BTreeMap<(ApiKey, i16), u64>>> = NodeLocal::new(Mutex::default);
 
 /// Counts an error code in a response.
 #[inline]

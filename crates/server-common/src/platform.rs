@@ -1,5 +1,6 @@
 //! What Linux tells about this process in `/proc` and `/sys`. Other systems lack these files: there every value is
-//! unknown, and metrics and reports leave it out.
+//! unknown, and metrics and reports leave it out. So do simulated nodes.
+#![allow(clippy::disallowed_methods, reason = "it reads the facts of the real process")]
 
 use std::fs;
 use std::path::Path;
@@ -38,7 +39,7 @@ pub fn cpu_seconds() -> Option<f64> {
 
 /// Includes the descriptor that counting takes.
 pub fn open_descriptors() -> Option<usize> {
-    fs::read_dir("/proc/self/fd").ok().map(Iterator::count)
+    fs::read_dir("/proc/self/fd").ok().filter(|_| !milena_host::is_simulated()).map(Iterator::count)
 }
 
 /// Bytes read from disk and bytes written to it.
@@ -65,7 +66,7 @@ fn status_bytes(name: &str) -> Option<u64> {
 }
 
 fn read(path: &str) -> Option<String> {
-    fs::read_to_string(path).ok()
+    (!milena_host::is_simulated()).then(|| fs::read_to_string(path).ok())?
 }
 
 /// The smallest limit that applies; `None` if there is none. `read` returns the text of a file.

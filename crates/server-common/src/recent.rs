@@ -1,8 +1,9 @@
 //! Figures about the last minute, from counters that only grow. Scrapes take the samples, so no timer is needed.
 
+use milena_host::Instant;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Mutex;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// Time that the figures are about.
 const WINDOW: Duration = Duration::from_secs(60);

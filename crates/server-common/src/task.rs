@@ -1,9 +1,10 @@
-//! Background tasks of a node. Each has a name, and its panic stops the node: see [`milena_critical`].
+//! Background tasks of a node. Each has a name, and its panic stops the node: see [`milena_host::critical`].
 
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 
-pub use milena_critical::{ExitOnPanic, Task, task as critical, thread as critical_thread};
+pub use milena_host::critical::{ExitOnPanic, Task, task as critical, thread as critical_thread};
+pub use milena_host::thread::{cores, spawn_blocking_on};
 
 /// A [`critical`] task that drops `work` when `stop` is cancelled.
 pub fn critical_until(
@@ -25,16 +26,10 @@ pub async fn blocking_on<T: Send + 'static>(
     runtime: &Handle,
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Option<T> {
-    match runtime.spawn_blocking(work).await {
+    match spawn_blocking_on(runtime, work).await {
         Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
         done => done.ok(),
     }
-}
-
-/// The cores that this process may use.
-pub fn cores() -> usize {
-    static CORES: std::sync::OnceLock<usize> = std::sync::OnceLock::new();
-    *CORES.get_or_init(|| std::thread::available_parallelism().map_or(2, usize::from))
 }
 
 fn cancellable(stop: CancellationToken, work: Task) -> Task {

@@ -5,9 +5,10 @@
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use arc_swap::{ArcSwap, Guard};
+use milena_host::Instant;
 use milena_metadata::{Broker, BrokerId, Endpoint, Image, PublicTopicId, Topic};
 use milena_wire::Uuid;
 use tokio::sync::watch;

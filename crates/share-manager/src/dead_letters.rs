@@ -203,7 +203,7 @@ async fn write(
     })?;
     let (of, given_up) = (Arc::clone(partition), given_up.to_vec());
     let copies_records = settings.config.dead_letter_queue_copies_records();
-    let inflating = tokio::task::spawn_blocking(move || {
+    let inflating = milena_host::thread::spawn_blocking(move || {
         let format = DeadLetterFormat {
             group: &of.id.group,
             topic: &of.replica().topic,

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use milena_host::NodeLocal;
 use milena_records::{BatchHeader, BatchRecords, Excerpt, batches};
 use milena_replica::Fetched;
 use milena_share::{Batch, Limits, MAX_DECOMPRESSED, Window};
@@ -17,7 +18,7 @@ use super::partition::{SharePartition, now_ms};
 use super::reading::{Budget, Taken};
 
 /// The bytes of all excerpts of the process. Beyond them fetches read the log.
-static MEMORY: Semaphore = Semaphore::const_new(64 << 20);
+static MEMORY: NodeLocal<Semaphore> = NodeLocal::new(|| Semaphore::new(64 << 20));
 const MAX_EXCERPT_BYTES: usize = 2 << 20;
 /// A batch with no more bytes and records than these is read each time.
 const SMALL: (usize, i32) = (8 << 10, 64);
@@ -162,7 +163,7 @@ impl SharePartition {
             Excerpt::of(&BatchRecords::open(&bytes, MAX_DECOMPRESSED).ok()?, &offsets, MAX_EXCERPT_BYTES)
         };
         let records = match is_large(&header) && fetched.delivers(&header) {
-            true => tokio::task::spawn_blocking(inflate).await.ok()?,
+            true => milena_host::thread::spawn_blocking(inflate).await.ok()?,
             false => None,
         };
         let bytes =

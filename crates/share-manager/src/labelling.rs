@@ -106,7 +106,7 @@ pub(crate) async fn cut(batch: Bytes, acquired: &[Acquired]) -> Bytes {
         let selection = selection.ok().filter(|it| (1..=half).contains(&it.kept()))?;
         Some(records.rewrite(&selection, None).to_bytes())
     };
-    tokio::task::spawn_blocking(cutting).await.ok().flatten().unwrap_or(whole)
+    milena_host::thread::spawn_blocking(cutting).await.ok().flatten().unwrap_or(whole)
 }
 
 async fn compute<T: Send + 'static>(
@@ -115,6 +115,6 @@ async fn compute<T: Send + 'static>(
 ) -> Result<T, ErrorCode> {
     match is_small {
         true => Ok(work()),
-        false => tokio::task::spawn_blocking(work).await.map_err(|_| ErrorCode::UnknownServerError),
+        false => milena_host::thread::spawn_blocking(work).await.map_err(|_| ErrorCode::UnknownServerError),
     }
 }

@@ -2,6 +2,7 @@
 //! `share`.
 //!
 //! `milena-share` decides. Members and start offsets belong to the group coordinator, whose state every broker has.
+#![cfg_attr(test, allow(clippy::disallowed_methods))]
 
 mod dead_letters;
 mod excerpts;

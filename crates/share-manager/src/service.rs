@@ -2,11 +2,12 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::join_all;
 use milena_disk::SpaceLevel;
+use milena_host::Instant;
 use milena_peer::share::{
     AcknowledgeRequest, AcknowledgeResponse, AppendDeadLettersRequest, AppendDeadLettersResponse,
     BlockingKey, InspectRequest, InspectResponse, Inspected, Leading, Partition, Waiting,

@@ -2,6 +2,7 @@
 //!
 //! It is one file that is written in a circle, so making room costs no search. The file has no name, and ends with the
 //! process. The caller verifies what it reads.
+#![allow(clippy::disallowed_methods, reason = "tiered storage is not simulated here")]
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fs::File;

@@ -9,6 +9,7 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use milena_disk::{Health, SpaceLevel};
+use milena_host::thread::spawn_blocking;
 use milena_log::RecordTime;
 use milena_metadata::tier::TierPointer;
 use milena_object_store::{LimitedStore, Pace};
@@ -20,7 +21,7 @@ use milena_tier::owner::SUSPECTS;
 use milena_tier::{Answer, Content, FetchLimits, Part, PartKind, Parts, RemoteBatches, Sizes, TierError};
 use milena_wire::ErrorCode;
 use tokio::sync::{Notify, Semaphore};
-use tokio::task::{JoinSet, spawn_blocking};
+use tokio::task::JoinSet;
 use tokio::time::{Instant, interval, timeout};
 use tracing::warn;
 

@@ -1,5 +1,6 @@
 //! Runs tiered storage on a broker: downloads for consumers, uploads of leaders, backups and restores on the coordinator.
 //! Crate `tier` decides. A broker without `milena.tier.store` has no task for any of it.
+#![cfg_attr(test, allow(clippy::disallowed_methods))]
 
 mod adoption;
 mod backup_check;

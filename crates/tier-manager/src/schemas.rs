@@ -1,5 +1,6 @@
 //! Backs up and restores the schema registry, without which records cannot be decoded.
 
+use milena_host::thread::spawn_blocking;
 use milena_registry::entry::to_json;
 use milena_registry::transfer::{Item, Page};
 use milena_tier::backup::SchemaContext;
@@ -7,7 +8,6 @@ use milena_tier::survey::Survey;
 use milena_tier::{TierError, schemas};
 use milena_transfer::{Kind, SCHEMA_ID_MARGIN};
 use milena_wire::Uuid;
-use tokio::task::spawn_blocking;
 
 use crate::TierManager;
 

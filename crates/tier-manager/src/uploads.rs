@@ -333,7 +333,7 @@ impl Leader for RunningRound {
         let replica = Arc::clone(&self.replica);
         Box::pin(async move {
             // Not on the threads that serve producers.
-            match tokio::task::spawn_blocking(move || replica.read_local(read)).await {
+            match milena_host::thread::spawn_blocking(move || replica.read_local(read)).await {
                 Ok(Ok(fetched)) => Ok(fetched),
                 Ok(Err(FetchRefusal::Storage)) => {
                     Err(TierError::Unavailable("the local log cannot be read".to_owned()))

@@ -8,6 +8,7 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use crate::Stream;
+use crate::simulated::network;
 
 /// Connects to the first of `addresses` that accepts. All attempts together take at most `limit`: if packets are
 /// dropped, as on the way to a container's own address, nothing else would end an attempt.
@@ -25,7 +26,11 @@ pub async fn connect(addresses: &[SocketAddr], limit: Duration) -> io::Result<St
 }
 
 pub async fn connect_to(address: SocketAddr) -> io::Result<Stream> {
-    Stream::plain(TcpStream::connect(address).await?)
+    let simulated = network().map(|it| it.connect(address));
+    match simulated {
+        Some(connecting) => connecting.await.map(Stream::simulated),
+        None => Stream::plain(TcpStream::connect(address).await?),
+    }
 }
 
 #[cfg(test)]

@@ -1,18 +1,21 @@
 //! The sockets of a listener, one for each IP address of its host, and the connections that they accept.
 
+use std::future::poll_fn;
 use std::io;
-use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, ToSocketAddrs};
+use std::net::{Ipv4Addr, Ipv6Addr, Shutdown, SocketAddr, TcpListener, ToSocketAddrs};
 use std::os::fd::{AsFd, OwnedFd};
 use std::sync::Arc;
 use std::time::Duration;
 
 use rustls::ServerConfig;
 use socket2::{Domain, Protocol, SockRef, Socket, Type};
-use tokio::io::AsyncReadExt;
+use tokio::io::{AsyncReadExt, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
+use self::Either::{Real, Simulated};
 use crate::Stream;
+use crate::simulated::{Control, Pipe, Port, network};
 
 /// Limit of the connections that the kernel completes before they are accepted.
 const BACKLOG: i32 = 1_024;
@@ -30,7 +33,7 @@ pub struct Refused {
 
 /// Binds all sockets of `host`, without brackets, to one port; to any free one if `port` is 0. An empty host means all
 /// interfaces, with IPv4 and IPv6. Clients cannot connect yet.
-pub fn bind(host: &str, port: u16) -> Result<Vec<TcpListener>, Refused> {
+pub fn bind(host: &str, port: u16) -> Result<Vec<ServerSocket>, Refused> {
     let mut left = if port == 0 { ATTEMPTS } else { 1 };
     loop {
         left -= 1;
@@ -42,31 +45,100 @@ pub fn bind(host: &str, port: u16) -> Result<Vec<TcpListener>, Refused> {
 }
 
 /// Lets clients connect. Before that their attempts are refused, so that they try another broker.
-pub fn listen(socket: &TcpListener) -> io::Result<()> {
-    SockRef::from(socket).listen(BACKLOG)
+pub fn listen(socket: &ServerSocket) -> io::Result<()> {
+    match &socket.0 {
+        Real(socket) => SockRef::from(socket).listen(BACKLOG)?,
+        Simulated(port) => port.listen(),
+    }
+    Ok(())
+}
+
+/// A socket of the operating system, or what takes its place in a simulation.
+#[derive(Debug)]
+enum Either<R, S: ?Sized> {
+    Real(R),
+    Simulated(Arc<S>),
+}
+
+impl<R, S: ?Sized> Either<R, S> {
+    fn try_map<T>(self, change: impl FnOnce(R) -> io::Result<T>) -> io::Result<Either<T, S>> {
+        match self {
+            Real(socket) => change(socket).map(Real),
+            Simulated(it) => Ok(Simulated(it)),
+        }
+    }
+
+    fn as_ref(&self) -> Either<&R, S> {
+        match self {
+            Real(socket) => Real(socket),
+            Simulated(it) => Simulated(Arc::clone(it)),
+        }
+    }
+}
+
+impl<R: From<OwnedFd> + Into<OwnedFd>, S: ?Sized> Either<R, S> {
+    fn with_descriptor(self, change: fn(OwnedFd) -> OwnedFd) -> Self {
+        match self {
+            Real(socket) => Real(change(socket.into()).into()),
+            simulated => simulated,
+        }
+    }
+}
+
+/// A socket of [`bind`].
+#[derive(Debug)]
+pub struct ServerSocket(Either<TcpListener, dyn Port>);
+
+impl ServerSocket {
+    pub fn local_addr(&self) -> io::Result<SocketAddr> {
+        match &self.0 {
+            Real(socket) => socket.local_addr(),
+            Simulated(port) => Ok(port.address()),
+        }
+    }
+
+    pub fn try_clone(&self) -> io::Result<Self> {
+        self.0.as_ref().try_map(TcpListener::try_clone).map(Self)
+    }
+
+    /// Replaces the descriptor by the result of `change`.
+    pub fn with_descriptor(self, change: fn(OwnedFd) -> OwnedFd) -> Self {
+        Self(self.0.with_descriptor(change))
+    }
+}
+
+impl From<TcpListener> for ServerSocket {
+    fn from(socket: TcpListener) -> Self {
+        Self(Real(socket))
+    }
 }
 
 /// Accepts connections on one socket.
 #[derive(Debug)]
-pub struct Listener(tokio::net::TcpListener);
+pub struct Listener(Either<tokio::net::TcpListener, dyn Port>);
 
 impl Listener {
-    /// Uses a socket of [`bind`] on the current runtime.
-    pub fn new(socket: TcpListener) -> io::Result<Self> {
-        Ok(Self(tokio::net::TcpListener::from_std(socket)?))
+    /// Uses a socket on the current runtime.
+    pub fn new(socket: impl Into<ServerSocket>) -> io::Result<Self> {
+        socket.into().0.try_map(tokio::net::TcpListener::from_std).map(Self)
     }
 
     /// The next connection.
     pub async fn accept(&self) -> io::Result<Accepted> {
-        let (stream, peer) = self.0.accept().await?;
-        Ok(Accepted { stream, peer })
+        match &self.0 {
+            Real(socket) => socket.accept().await.map(|(it, peer)| Accepted { stream: Real(it), peer }),
+            Simulated(port) => {
+                let pipe = poll_fn(|context| port.poll_accept(context)).await;
+                Ok(Accepted { peer: pipe.peer(), stream: Simulated(pipe) })
+            }
+        }
     }
 }
 
 /// A connection before its first byte.
 #[derive(Debug)]
 pub struct Accepted {
-    stream: TcpStream,
+    stream: Either<TcpStream, dyn Pipe>,
     peer: SocketAddr,
 }
 
@@ -80,76 +152,114 @@ impl Accepted {
     /// another one alone, it uses that.
     pub fn is_local(&self) -> bool {
         let peer = self.peer.ip();
-        peer.to_canonical().is_loopback() || self.stream.local_addr().is_ok_and(|own| own.ip() == peer)
+        peer.to_canonical().is_loopback()
+            || matches!(&self.stream, Real(it) if it.local_addr().is_ok_and(|own| own.ip() == peer))
     }
 
     /// Waits for the first bytes and leaves them in place. Fewer than `bytes` has room for may have arrived; none if the
     /// client has closed the connection.
     pub async fn peek(&self, bytes: &mut [u8]) -> io::Result<usize> {
-        self.stream.peek(bytes).await
+        match &self.stream {
+            Real(stream) => stream.peek(bytes).await,
+            Simulated(pipe) => read(&**pipe, bytes, true).await,
+        }
     }
 
     /// Waits for the first byte. If it is `mark`, removes it and returns `true`.
     pub async fn begins_with(&mut self, mark: u8, limit: Duration) -> io::Result<bool> {
         let look = async {
             let mut first = [0];
-            let is_marked = self.stream.peek(&mut first).await? == 1 && first[0] == mark;
+            let is_marked = self.peek(&mut first).await? == 1 && first[0] == mark;
             if is_marked {
-                self.stream.read_exact(&mut first).await?;
+                match &mut self.stream {
+                    Real(stream) => stream.read_exact(&mut first).await?,
+                    Simulated(pipe) => read(&**pipe, &mut first, false).await?,
+                };
             }
             Ok(is_marked)
         };
         timeout(limit, look).await.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))
     }
 
-    /// A second descriptor of the socket, with which another thread can end the connection: [`crate::end`].
-    pub fn second_descriptor(&self) -> io::Result<OwnedFd> {
-        self.stream.as_fd().try_clone_to_owned()
+    /// Takes a second descriptor of the socket.
+    pub fn ender(&self) -> io::Result<Ender> {
+        self.stream.as_ref().try_map(|it| it.as_fd().try_clone_to_owned()).map(Ender)
     }
 
     /// Ends the connection with a reset, which clients retry. franz-go takes an orderly end before the first response
     /// for a wrong security protocol, and gives up.
     pub fn reset(self) {
-        // Fails if the connection has ended already.
-        let _ = SockRef::from(&self.stream).set_linger(Some(Duration::ZERO));
+        match &self.stream {
+            // Fails if the connection has ended already.
+            Real(stream) => drop(SockRef::from(stream).set_linger(Some(Duration::ZERO))),
+            Simulated(pipe) => pipe.control(Control::Reset),
+        }
     }
 
     /// Prepares the connection for its protocol.
     pub async fn open(self) -> io::Result<Stream> {
-        Stream::plain(self.stream)
+        match self.stream {
+            Real(stream) => Stream::plain(stream),
+            Simulated(pipe) => Ok(Stream::simulated(pipe)),
+        }
     }
 
     /// Agrees on encryption with the client, which may take as long as the client likes.
     pub async fn open_tls(self, config: Arc<ServerConfig>) -> io::Result<Stream> {
-        Stream::accept_tls(self.stream, config).await
+        let Real(stream) = self.stream else { return Err(io::ErrorKind::Unsupported.into()) };
+        Stream::accept_tls(stream, config).await
     }
 
     /// Removes the connection from this runtime, so that another one can open it.
     pub fn detach(self) -> io::Result<Detached> {
-        Ok(Detached { socket: self.stream.into_std()?, peer: self.peer })
+        Ok(Detached { socket: self.stream.try_map(TcpStream::into_std)?, peer: self.peer })
+    }
+}
+
+async fn read(pipe: &dyn Pipe, bytes: &mut [u8], is_peek: bool) -> io::Result<usize> {
+    let mut into = ReadBuf::new(bytes);
+    poll_fn(|context| pipe.poll_read(context, &mut into, is_peek)).await.map(|()| into.filled().len())
+}
+
+/// Ends a connection in both directions, regardless of the thread that serves it.
+#[derive(Debug)]
+pub struct Ender(Either<OwnedFd, dyn Pipe>);
+
+impl Ender {
+    pub fn end(&self) {
+        match &self.0 {
+            // Fails if the connection has ended already.
+            Real(socket) => drop(SockRef::from(socket).shutdown(Shutdown::Both)),
+            Simulated(pipe) => pipe.control(Control::EndBoth),
+        }
+    }
+
+    /// Replaces the descriptor by the result of `change`.
+    pub fn with_descriptor(self, change: fn(OwnedFd) -> OwnedFd) -> Self {
+        Self(self.0.with_descriptor(change))
     }
 }
 
 /// An accepted connection on its way to another runtime.
 #[derive(Debug)]
 pub struct Detached {
-    socket: std::net::TcpStream,
+    socket: Either<std::net::TcpStream, dyn Pipe>,
     peer: SocketAddr,
 }
 
 impl Detached {
     /// Replaces the descriptor by the result of `change`.
-    pub fn with_descriptor(self, change: impl FnOnce(OwnedFd) -> OwnedFd) -> Self {
-        Self { socket: change(self.socket.into()).into(), peer: self.peer }
+    pub fn with_descriptor(self, change: fn(OwnedFd) -> OwnedFd) -> Self {
+        Self { socket: self.socket.with_descriptor(change), peer: self.peer }
     }
 
     /// Adds the connection to the current runtime.
     pub fn attach(self) -> io::Result<Accepted> {
-        Ok(Accepted { stream: TcpStream::from_std(self.socket)?, peer: self.peer })
+        Ok(Accepted { stream: self.socket.try_map(TcpStream::from_std)?, peer: self.peer })
     }
 }
 
-fn bind_once(host: &str, mut port: u16) -> Result<Vec<TcpListener>, Refused> {
+fn bind_once(host: &str, mut port: u16) -> Result<Vec<ServerSocket>, Refused> {
     let failed = |source| Refused { address: None, source };
     let (mut sockets, mut last) = (Vec::new(), None);
     for mut address in addresses(host, port).map_err(failed)? {
@@ -184,7 +294,10 @@ fn addresses(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
     Ok(addresses)
 }
 
-fn open(address: SocketAddr) -> io::Result<TcpListener> {
+fn open(address: SocketAddr) -> io::Result<ServerSocket> {
+    if let Some(network) = network() {
+        return network.bind(address).map(|port| ServerSocket(Simulated(port)));
+    }
     let socket = Socket::new(Domain::for_address(address), Type::STREAM, Some(Protocol::TCP))?;
     if address.is_ipv6() {
         socket.set_only_v6(true)?;
@@ -193,7 +306,7 @@ fn open(address: SocketAddr) -> io::Result<TcpListener> {
     socket.set_reuse_address(true)?;
     socket.set_nonblocking(true)?;
     socket.bind(&address.into())?;
-    Ok(socket.into())
+    Ok(TcpListener::from(socket).into())
 }
 
 #[cfg(test)]

@@ -7,10 +7,12 @@ use std::collections::BTreeMap;
 use std::io;
 use std::net::{SocketAddr, ToSocketAddrs};
 use std::pin::pin;
-use std::sync::{Arc, LazyLock, Mutex};
-use std::time::{Duration, Instant};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use futures_util::FutureExt;
+use milena_host::Instant;
+use milena_host::NodeLocal;
 use tokio::sync::watch;
 use tokio::time::timeout;
 
@@ -25,8 +27,8 @@ const MOST_NAMES: usize = 4096;
 
 type Ask = dyn Fn(&str) -> io::Result<Vec<SocketAddr>> + Send + Sync;
 
-static NAMES: LazyLock<Names> =
-    LazyLock::new(|| Names::new(Arc::new(|address| Ok(address.to_socket_addrs()?.collect()))));
+static NAMES: NodeLocal<Names> =
+    NodeLocal::new(|| Names::new(Arc::new(|address| Ok(address.to_socket_addrs()?.collect()))));
 
 /// All addresses of `host:port`, as the name servers give them now. The look-up goes on if the caller leaves.
 pub async fn look_up(address: &str) -> io::Result<Vec<SocketAddr>> {
@@ -113,12 +115,11 @@ impl Names {
             let (began, mut spawned) = (Instant::now(), Ok(()));
             // The thread cannot end its look-up before this is noted. Only an end wakes the callers.
             name.send_if_modified(|name| {
-                let thread = std::thread::Builder::new().name("look-up".to_owned());
                 let look_up = move || {
                     let answer = ask(&address);
                     sender.send_modify(|name| name.end(began, answer));
                 };
-                spawned = thread.spawn(look_up).map(|_| name.under_way.push(began));
+                spawned = milena_host::thread::spawn("look-up", look_up).map(|_| name.under_way.push(began));
                 false
             });
             spawned?;

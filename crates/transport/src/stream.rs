@@ -1,8 +1,7 @@
 //! An open connection.
 
 use std::io;
-use std::net::{Shutdown, SocketAddr};
-use std::os::fd::BorrowedFd;
+use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -18,9 +17,12 @@ use tokio_rustls::{TlsAcceptor, TlsConnector, TlsStream};
 
 use crate::platform;
 use crate::read_ahead::ReadAhead;
+use crate::simulated::{Control, Pipe, Simulated};
 
 /// Bytes that are encrypted before they are written. With rustls' 64 KiB a fetch of 1 MiB takes 16 writes.
 const WRITE_BUFFER: usize = 512 * 1024;
+/// What a packet of the simulated network carries.
+const ETHERNET_BYTES: usize = 1_448;
 
 /// A connection, ready for the bytes of a protocol.
 #[derive(Debug)]
@@ -31,6 +33,7 @@ enum Kind {
     Plain(TcpStream),
     /// Boxed, so that unencrypted connections do not carry its size.
     Tls(Box<TlsStream<ReadAhead>>),
+    Simulated(Simulated),
 }
 
 impl Stream {
@@ -39,6 +42,10 @@ impl Stream {
     pub(crate) fn plain(stream: TcpStream) -> io::Result<Self> {
         stream.set_nodelay(true)?;
         Ok(Self(Kind::Plain(stream)))
+    }
+
+    pub(crate) fn simulated(pipe: Arc<dyn Pipe>) -> Self {
+        Self(Kind::Simulated(Simulated(pipe)))
     }
 
     /// The server's end of an encrypted connection, after the handshake.
@@ -61,7 +68,7 @@ impl Stream {
     /// The certificate that the other end has shown and that was found valid.
     pub fn peer_certificate(&self) -> Option<&CertificateDer<'static>> {
         match &self.0 {
-            Kind::Plain(_) => None,
+            Kind::Plain(_) | Kind::Simulated(_) => None,
             Kind::Tls(stream) => stream.get_ref().1.peer_certificates()?.first(),
         }
     }
@@ -95,48 +102,48 @@ impl Stream {
 
     /// The address at the other end.
     pub fn peer_addr(&self) -> io::Result<SocketAddr> {
-        self.socket().peer_addr()
+        self.socket().map_or_else(|pipe| Ok(pipe.peer()), TcpStream::peer_addr)
     }
 
     /// Lets the kernel detect that the other machine is gone, even while nothing is sent.
     pub fn set_keepalive(&self) -> io::Result<()> {
-        SockRef::from(self.socket()).set_keepalive(true)
+        self.socket().map_or(Ok(()), |it| SockRef::from(it).set_keepalive(true))
     }
 
     /// Lets the kernel probe the other machine after each `interval` without data, and end the connection after three
     /// probes without an answer. Unlike a message, a probe wakes no thread.
     pub fn probe_every(&self, interval: Duration) -> io::Result<()> {
         let probes = TcpKeepalive::new().with_time(interval).with_interval(interval).with_retries(3);
-        SockRef::from(self.socket()).set_tcp_keepalive(&probes)
+        self.control(Control::ProbeEvery(interval), |it| SockRef::from(it).set_tcp_keepalive(&probes))
     }
 
     /// While little data is under way, a lost packet is sent again every 200 ms, instead of after pauses that double.
     pub fn retransmit_steadily(&self) -> io::Result<()> {
-        platform::set_linear_timeouts(self.socket())
+        self.control(Control::RetransmitSteadily, platform::set_linear_timeouts)
     }
 
     /// The most bytes that one packet carries.
     pub fn packet_bytes(&self) -> io::Result<usize> {
-        SockRef::from(self.socket()).tcp_mss().map(|it| it as usize)
+        self.socket().map_or(Ok(ETHERNET_BYTES), |it| SockRef::from(it).tcp_mss().map(|it| it as usize))
     }
 
     /// Ends the connection if sent data is not acknowledged within `limit`. Only Linux can; other systems use
     /// their own, longer limit.
     pub fn set_user_timeout(&self, limit: Duration) -> io::Result<()> {
-        platform::set_user_timeout(self.socket(), limit)
+        self.control(Control::UserTimeout(limit), |it| platform::set_user_timeout(it, limit))
     }
 
-    fn socket(&self) -> &TcpStream {
+    fn control(&self, simulated: Control, real: impl FnOnce(&TcpStream) -> io::Result<()>) -> io::Result<()> {
+        self.socket().inspect_err(|pipe| pipe.control(simulated)).map_or(Ok(()), real)
+    }
+
+    fn socket(&self) -> Result<&TcpStream, &dyn Pipe> {
         match &self.0 {
-            Kind::Plain(stream) => stream,
-            Kind::Tls(stream) => &stream.get_ref().0.socket,
+            Kind::Plain(stream) => Ok(stream),
+            Kind::Tls(stream) => Ok(&stream.get_ref().0.socket),
+            Kind::Simulated(stream) => Err(&*stream.0),
         }
     }
-}
-
-/// Ends the connection of a socket in both directions, regardless of the thread that serves it.
-pub fn end(socket: BorrowedFd<'_>) -> io::Result<()> {
-    SockRef::from(&socket).shutdown(Shutdown::Both)
 }
 
 /// Calls a method of the kind of stream that it is.
@@ -145,6 +152,7 @@ macro_rules! forward {
         match &mut $stream.get_mut().0 {
             Kind::Plain(stream) => Pin::new(stream).$method($($argument),*),
             Kind::Tls(stream) => Pin::new(stream.as_mut()).$method($($argument),*),
+            Kind::Simulated(stream) => Pin::new(stream).$method($($argument),*),
         }
     };
 }
@@ -176,6 +184,7 @@ impl AsyncWrite for Stream {
         match &self.0 {
             Kind::Plain(stream) => stream.is_write_vectored(),
             Kind::Tls(stream) => stream.is_write_vectored(),
+            Kind::Simulated(_) => true,
         }
     }
 

@@ -128,7 +128,7 @@ impl Broker {
         // Recorded before the controlled shutdown, which takes time and may be interrupted. A disk that hangs must not
         // delay it.
         let data_dirs = Arc::clone(&self.services.data_dirs);
-        tokio::task::spawn_blocking(move || data_dirs.suspect_if_failed());
+        milena_host::thread::spawn_blocking(move || data_dirs.suspect_if_failed());
         if let Some(tiers) = self.tiers.take() {
             tiers.complete_backup().await;
         }
@@ -145,9 +145,9 @@ impl Broker {
         self.clients.ended().await;
         while member.tasks.join_next().await.is_some() {}
         let cleaner = self.cleaner;
-        let _ = tokio::task::spawn_blocking(move || drop(cleaner)).await;
+        let _ = milena_host::thread::spawn_blocking(move || drop(cleaner)).await;
         let (services, epoch) = (self.services, self.epoch);
-        let closed = tokio::task::spawn_blocking(move || services.close(epoch)).await;
+        let closed = milena_host::thread::spawn_blocking(move || services.close(epoch)).await;
         if !matches!(closed, Ok(true)) {
             warn!("not everything could be closed; the next start will check the logs");
         }

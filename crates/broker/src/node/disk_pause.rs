@@ -1,7 +1,7 @@
 //! Acts on what [`DiskPause`] decides about a short stall: tests the disks, lets other nodes take over, and sends the
 //! clients to them. The controller takes the broker out of its ISRs when a heartbeat says [`DiskState::Stalled`].
 
-use std::io::{self, Write};
+use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,6 +9,7 @@ use futures_util::future::join_all;
 use milena_cluster::liveness::{Liveness, node};
 use milena_cluster::{Committed, raft_leadership};
 use milena_disk::{Health, SpaceLevel, Stillness};
+use milena_log::fs::{self, Open};
 use milena_peer::liveness::disk_pause::{DiskPause, Facts, Verdict};
 use milena_peer::liveness::{DiskState, PeerState, Wants};
 use milena_quorum::{GroupHandle, NodeId};
@@ -98,11 +99,13 @@ impl ShortStalls {
         let flush = move || {
             let is_used = |health: &Health| health.failure().is_none() && health.level() != SpaceLevel::Full;
             data_dirs.all().iter().filter(|dir| is_used(&dir.health())).try_for_each(|dir| {
-                let mut file = tempfile::tempfile_in(dir.root())?;
-                file.write_all(&[0]).and_then(|()| file.sync_data())
+                let (fs, path) = (fs::of_host(), dir.root().join("disk-probe.tmp"));
+                let file = fs.open(&path, Open::Truncate)?;
+                fs.remove_file(&path)?;
+                file.write_at(&[io::IoSlice::new(&[0])], 0).and_then(|_| file.sync())
             })
         };
-        let _ = std::thread::Builder::new().name("disk-probe".to_owned()).spawn(move || sender.send(flush()));
+        let _ = milena_host::thread::spawn("disk-probe", move || drop(sender.send(flush())));
         result
     }
 

@@ -17,7 +17,7 @@ use milena_import::decide::{Refusal, coordination};
 use milena_import::tree::{self, Pending};
 use milena_import::{Depth, Survey};
 use milena_log::apache::ApacheKafka;
-use milena_log::fs::RealFs;
+use milena_log::fs;
 use milena_metadata::Image;
 use milena_metadata::decide::Decision;
 use milena_monitoring::http::Startup;
@@ -40,7 +40,8 @@ const LOG_INTERVAL: Duration = Duration::from_secs(5);
 pub(crate) async fn link_if_asked(config: &BrokerConfig, startup: &Arc<Startup>) -> Result<(), StartError> {
     let mut dirs = if config.import() { configured_dirs(config) } else { Vec::new() };
     dirs.retain(|dir| tree::awaits_import(dir) || tree::is_imported(dir));
-    let is_apaches = |dir: &PathBuf| ApacheKafka::find(&RealFs, dir).map_or(true, |found| found.is_some());
+    let is_apaches =
+        |dir: &PathBuf| ApacheKafka::find(&*fs::of_host(), dir).map_or(true, |found| found.is_some());
     if !dirs.iter().any(|dir| tree::awaits_import(dir)) || !dirs.iter().any(is_apaches) {
         return Ok(());
     }
@@ -259,7 +260,7 @@ fn absent_brokers(config: &BrokerConfig) -> Vec<i32> {
 }
 
 async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
-    tokio::task::spawn_blocking(work).await.expect("reading Apache Kafka's files does not panic")
+    milena_host::thread::spawn_blocking(work).await.expect("reading Apache Kafka's files does not panic")
 }
 
 /// Tells probes of every step, and the log of one now and then.

@@ -3,11 +3,12 @@
 use std::collections::BTreeMap;
 use std::os::unix::fs::MetadataExt;
 use std::sync::{Arc, Mutex};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
 use milena_controller::balancer::Sampler;
 use milena_disk::Volume;
+use milena_host::Instant;
 use milena_peer::balance::{SampleRequest, SampleResponse, SampledReplica};
 use milena_replica_manager::data_dir::DataDir;
 use milena_replica_manager::replica::Replica;

@@ -124,7 +124,7 @@ impl Member {
         let join_service = peering.as_ref().map(|it| Arc::clone(&it.join_service));
         let begin_uptime = move || {
             if let Some(own) = join_service {
-                own.up_since.get_or_init(std::time::Instant::now);
+                own.up_since.get_or_init(milena_host::Instant::now);
             }
         };
         if quorum.node.has_rolled_back() {

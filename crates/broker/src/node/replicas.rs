@@ -58,7 +58,7 @@ impl Replicas {
         let replicas = Self::new(member, epoch, remote);
         member.startup.enter("opening logs");
         let applier = Arc::clone(&replicas.applier);
-        let opening = tokio::task::spawn_blocking(move || applier.start());
+        let opening = milena_host::thread::spawn_blocking(move || applier.start());
         let damaged = opening.await.expect("opening logs does not panic");
         // Reported before the broker asks to be unfenced, because the controller may unfence it at once.
         let config = member.settings.broker().clone();

@@ -12,7 +12,9 @@ use tracing::info;
 /// What is left of the delay after an orderly stop at time `stopped`.
 pub(crate) fn remaining(config: &BrokerConfig, stopped: Option<SystemTime>) -> Option<Duration> {
     let delay = Duration::from_millis(config.restart_delay_ms() as u64);
-    delay.checked_sub(stopped?.elapsed().unwrap_or_default()).filter(|it| !it.is_zero())
+    delay
+        .checked_sub(milena_host::clock::wall().duration_since(stopped?).unwrap_or_default())
+        .filter(|it| !it.is_zero())
 }
 
 /// Whether the cluster or one of its partitions cannot do without the fenced broker `id`.

@@ -3,11 +3,12 @@
 use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use milena_config::HttpApi;
 use milena_config::load::Loaded;
+use milena_host::Instant;
 use milena_http::HttpPages;
 use milena_listeners::sockets;
 use milena_listeners::tls::ListenerTls;

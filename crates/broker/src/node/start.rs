@@ -4,7 +4,6 @@ mod before_opening;
 mod identity;
 
 use std::path::{Path, PathBuf};
-use std::time::UNIX_EPOCH;
 
 use milena_cluster::{Explained, MembersError};
 use milena_config::BrokerConfig;
@@ -13,7 +12,7 @@ use milena_import::tree::{self, Pending};
 use milena_listeners::peer::node_port::EarlierRun;
 use milena_listeners::sockets::ListenError;
 use milena_log::apache::{IMPORTED, own_root};
-use milena_log::{LastShutdown, MetaProperties};
+use milena_log::{LastShutdown, MetaProperties, fs};
 use milena_replica_manager::data_dir::DataDir;
 use milena_replica_manager::data_dirs::DataDirs;
 use milena_requests::network::limits::connection_limit::within_file_limit;
@@ -256,10 +255,7 @@ fn open(dir: &Path, all: &[&Path], open_files: usize) -> Result<DataDir, StartEr
 
 /// When the previous process last wrote one of its files.
 fn last_written_ms(dir: &Path) -> Option<i64> {
-    let files = dir.read_dir().ok()?.flatten().filter(|entry| entry.file_type().is_ok_and(|it| it.is_file()));
-    let written =
-        files.filter_map(|file| file.metadata().ok()?.modified().ok()?.duration_since(UNIX_EPOCH).ok());
-    written.max().map(|since| since.as_millis() as i64)
+    fs::of_host().list(dir).ok()?.iter().filter(|it| !it.stat.is_dir).map(|it| it.stat.modified_ms).max()
 }
 
 /// The node's directories as the settings name them, each once.
@@ -285,7 +281,7 @@ fn check_import_is_whole(config: &BrokerConfig) -> Result<(), StartError> {
 }
 
 fn holds_log(dir: &Path) -> bool {
-    dir.join("raft").exists()
+    fs::exists(&dir.join("raft"))
 }
 
 /// What the directories say about the protection of other nodes in the last run. They need not be open.
@@ -293,9 +289,7 @@ pub(super) fn earlier_run(config: &BrokerConfig) -> EarlierRun {
     let dirs = [own_root(Path::new(config.metadata_dir()))].into_iter();
     match dirs.chain(data_dirs(config)).find(|dir| holds_log(dir)) {
         None => EarlierRun::None,
-        Some(dir) if milena_log::LogDir::peers_protected(&milena_log::fs::RealFs, &dir) => {
-            EarlierRun::Protected
-        }
+        Some(dir) if milena_log::LogDir::peers_protected(&*fs::of_host(), &dir) => EarlierRun::Protected,
         Some(_) => EarlierRun::Unprotected,
     }
 }
@@ -359,10 +353,9 @@ fn check_others(first: &DataDir, others: &[DataDir], config: &BrokerConfig) -> R
 /// Refuses a used directory whose Raft log has lost all its files. The node would vote as if it had never voted.
 pub(crate) fn check_raft_log(data_dir: &DataDir) -> Result<(), StartError> {
     let file = data_dir.root().join("raft");
-    let is_log = |it: std::fs::DirEntry| it.path().extension().is_some_and(|it| it == "log");
     if data_dir.is_used()
         && !Pending::is_in(data_dir.root())
-        && file.read_dir().is_ok_and(|all| !all.flatten().any(is_log))
+        && fs::of_host().list(&file).is_ok_and(|all| !all.iter().any(|it| it.name.ends_with(".log")))
     {
         let damage = milena_quorum::Damage { file, position: 0, what: "its segments are missing".to_owned() };
         return Err(StartError::Quorum(damage.into()));
@@ -385,7 +378,7 @@ pub(crate) fn check_meta(
     if meta.node_id != config.node_id() {
         return Err(StartError::OtherNode { dir, found: meta.node_id, configured: config.node_id() });
     }
-    let is_imported = dir.join(IMPORTED).exists();
+    let is_imported = fs::exists(&dir.join(IMPORTED));
     match cluster_id {
         Some(configured) if is_imported && is_stored_form(configured, &meta.cluster_id) => Ok(Some(meta)),
         Some(configured) if configured != meta.cluster_id => {

@@ -1,12 +1,13 @@
 //! Waits until the controller grants this node's stop, and answers such requests while this node is the controller.
 
 use std::sync::Mutex;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use milena_cluster::Members;
 use milena_cluster::liveness::{Liveness, broker};
 use milena_cluster::raft_leadership::is_followed;
 use milena_controller::stops::Stops;
+use milena_host::Instant;
 use milena_peer::message::{StopRequest, StopResponse};
 use milena_quorum::NodeId;
 use tracing::{info, warn};

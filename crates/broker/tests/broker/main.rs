@@ -1,4 +1,5 @@
 //! Brokers in this process, asked over their sockets.
+#![allow(clippy::disallowed_methods, reason = "these tests run on the real machine")]
 
 mod cluster;
 mod common;

@@ -33,8 +33,7 @@ impl Following {
         if self.refreshed_at.is_some_and(|at| at.elapsed() < self.every) {
             return Ok(());
         }
-        let (asked, named) =
-            (std::time::Instant::now(), Vec::from_iter(membership.topics.iter().map(String::as_str)));
+        let (asked, named) = (Instant::now(), Vec::from_iter(membership.topics.iter().map(String::as_str)));
         let metadata = if self.matches.is_some() {
             client.refresh_all().await?
         } else {

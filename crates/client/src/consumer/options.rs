@@ -1,6 +1,6 @@
 //! How a consumer reads; defaults are those of Kafka 4's Java client unless a reason is given.
 
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, UNIX_EPOCH};
 
 /// A place in a partition to start from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -37,7 +37,7 @@ impl OffsetReset {
             Self::Earliest => Some(OffsetSpec::Earliest),
             Self::Latest => Some(OffsetSpec::Latest),
             Self::ByDuration(ago) => {
-                let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+                let now = milena_host::clock::wall().duration_since(UNIX_EPOCH).unwrap_or_default();
                 Some(OffsetSpec::Timestamp(now.saturating_sub(ago).as_millis() as i64))
             }
             Self::None => None,

@@ -19,7 +19,7 @@ fn topic(partitions: i32) -> Topic {
         id: Default::default(),
         is_internal: false,
         partitions: (0..partitions).map(partition).collect(),
-        learnt: std::time::Instant::now(),
+        learnt: Instant::now(),
     }
 }
 

@@ -12,8 +12,8 @@ mod transaction;
 use std::collections::BTreeMap;
 use std::hash::{BuildHasher, Hasher};
 use std::sync::{Arc, Mutex};
-use std::time::{SystemTime, UNIX_EPOCH};
 
+use milena_host::clock::unix_ms as now_ms;
 use milena_wire::ErrorCode;
 use tokio::sync::{Notify, Semaphore};
 use tokio::task::JoinHandle;
@@ -178,8 +178,4 @@ impl Shared {
         self.memory.close();
         self.settled.notify_waiters();
     }
-}
-
-fn now_ms() -> i64 {
-    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |it| it.as_millis() as i64)
 }

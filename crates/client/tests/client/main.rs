@@ -1,4 +1,5 @@
 //! The client against a fake broker.
+#![allow(clippy::disallowed_methods, reason = "these tests run on the real machine")]
 
 mod connection;
 mod consumer;

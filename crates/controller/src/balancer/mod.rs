@@ -196,10 +196,12 @@ impl Balancer {
         act: impl FnOnce(&mut Rounds) -> T + Send + 'static,
     ) -> Option<T> {
         let rounds = Arc::clone(&self.rounds);
-        self.runtime
-            .spawn_blocking(task::critical_thread("balancer", move || act(&mut rounds.lock().unwrap())))
-            .await
-            .ok()
+        task::spawn_blocking_on(
+            &self.runtime,
+            task::critical_thread("balancer", move || act(&mut rounds.lock().unwrap())),
+        )
+        .await
+        .ok()
     }
 }
 
@@ -207,7 +209,7 @@ impl Balancer {
 impl Balancing for Balancer {
     async fn sample(&self, request: SampleRequest) -> Option<SampleResponse> {
         let sampler = Arc::clone(self.sampler.get()?);
-        self.runtime.spawn_blocking(move || sampler(request)).await.ok()?
+        milena_host::thread::spawn_blocking_on(&self.runtime, move || sampler(request)).await.ok()?
     }
 
     async fn report(&self, request: ReportRequest) -> Option<ReportResponse> {

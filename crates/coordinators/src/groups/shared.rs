@@ -3,9 +3,10 @@
 use std::hint::spin_loop;
 use std::sync::atomic::AtomicU64;
 use std::sync::{Mutex, MutexGuard};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use milena_group::{Coordinator, Now};
+use milena_host::Instant;
 use milena_server_common::clock;
 
 /// Attempts of a connection to take the lock: a few microseconds.

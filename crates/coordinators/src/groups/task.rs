@@ -12,7 +12,7 @@ use std::future::Future;
 use std::pin::{Pin, pin};
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, RwLock};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::stream::{FuturesUnordered, StreamExt};
@@ -23,6 +23,7 @@ use milena_group::{
     Command, Coordinator, Effect, Event, Failure, GroupChange, GroupType, Groups, ProposalId, Reply,
     RequestId, Settings,
 };
+use milena_host::Instant;
 use milena_quorum::{LeaderInfo, ProposeError, Proposer};
 use tokio::sync::oneshot;
 use tokio::time::MissedTickBehavior;
@@ -106,7 +107,7 @@ pub async fn run(
     let mut stopped = pin!(shutdown.cancelled());
     let mut timer = pin!(tokio::time::sleep(Duration::ZERO));
     loop {
-        let deadline = task.coordinator.deadline().map(tokio::time::Instant::from_std);
+        let deadline = task.coordinator.deadline();
         if let Some(deadline) = deadline.filter(|it| *it != timer.deadline()) {
             timer.as_mut().reset(deadline);
         }

@@ -2,9 +2,10 @@
 //! that it coordinates. Requests of this broker to itself use the same functions.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use futures_util::future::join_all;
+use milena_host::Instant;
 use milena_partition::{Marker, MarkerAddress};
 use milena_peer::transactions::Transactional;
 use milena_peer::transactions::message::{

@@ -73,6 +73,10 @@ struct State {
     lost: BTreeMap<u64, BTreeSet<usize>>,
     /// The files whose next sync reports that. The root directory stands for the volume.
     unreported: BTreeSet<u64>,
+    /// The bytes of each file that may differ from the disk's, so that a sync copies only these.
+    changed: BTreeMap<u64, Range<usize>>,
+    /// See [`MemoryFs::before_sync`].
+    before_sync: Option<fn()>,
 }
 
 #[derive(Clone, Debug)]
@@ -130,6 +134,16 @@ impl MemoryFs {
     /// another sync of that file does not see the same failure, as on Linux.
     pub fn hold_sync(&self, until: Receiver<()>) {
         self.lock().held = Some(until);
+    }
+
+    /// Calls `delay` at the start of each sync of a file.
+    pub fn before_sync(&self, delay: fn()) {
+        self.lock().before_sync = Some(delay);
+    }
+
+    /// Sets the time that changed files get.
+    pub fn set_time(&self, unix_ms: i64) {
+        self.lock().now_ms = unix_ms;
     }
 
     /// Drops all unsynced writes as Linux does after an error of the device: reads still find them, but no sync stores
@@ -286,10 +300,20 @@ impl State {
         stored
     }
 
+    fn note_change(&mut self, inode: u64, bytes: Range<usize>) {
+        let changed = self.changed.entry(inode).or_insert(bytes.clone());
+        *changed = changed.start.min(bytes.start)..changed.end.max(bytes.end);
+    }
+
     fn sync(&mut self, inode: u64) {
-        let stored = self.stored(inode);
-        if let Some(Inode::File { durable, .. }) = self.inodes.get_mut(&inode) {
+        let stored = self.lost.contains_key(&inode).then(|| self.stored(inode));
+        let Some(Inode::File { data, durable, .. }) = self.inodes.get_mut(&inode) else { return };
+        if let Some(stored) = stored {
             *durable = stored;
+        } else if let Some(changed) = self.changed.remove(&inode) {
+            let changed = changed.start.min(data.len())..changed.end.min(data.len());
+            put(durable, changed.start, &data[changed]);
+            durable.resize(data.len(), 0);
         }
     }
 
@@ -326,6 +350,14 @@ impl State {
             }
         }
     }
+}
+
+/// Writes at a position. A gap before it is filled with zeros.
+fn put(file: &mut Vec<u8>, position: usize, bytes: &[u8]) {
+    file.resize(file.len().max(position), 0);
+    let (within, beyond) = bytes.split_at(bytes.len().min(file.len() - position));
+    file[position..position + within.len()].copy_from_slice(within);
+    file.extend_from_slice(beyond);
 }
 
 impl FileSystem for MemoryFs {
@@ -366,6 +398,7 @@ impl FileSystem for MemoryFs {
             && let Some(Inode::File { data, .. }) = state.inodes.get_mut(&inode)
         {
             data.clear();
+            state.note_change(inode, 0..usize::MAX);
         }
         Ok(Arc::new(MemoryFile { fs: self.clone(), inode }))
     }
@@ -462,6 +495,10 @@ impl FileSystem for MemoryFs {
             durable_names.insert(path.clone(), *inode);
         }
         Ok(())
+    }
+
+    fn space(&self, _dir: &Path) -> Option<milena_disk::Volume> {
+        Some(milena_disk::Volume { total: 1 << 40, free: 1 << 40 })
     }
 
     fn open_volume(&self, _dir: &Path) -> io::Result<Box<dyn Volume>> {

@@ -1,4 +1,4 @@
-//! The few file operations a log needs, as a trait, so that tests run on a file system that fails on demand.
+//! The few file operations that the logs of partitions and of Raft need, as a trait, so that tests run on a file system that fails on demand.
 //!
 //! Nothing here knows about Kafka. Paths are absolute or relative to the process, as the owner gave them.
 
@@ -13,10 +13,40 @@ use std::io::{self, IoSlice};
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 pub use memory::{Fault, MemoryFs};
 pub use real::RealFs;
 pub use watched::WatchedFs;
+
+/// The files of this node's machine. A simulator provides its own to a [`milena_host::Host`].
+pub fn of_host() -> Arc<dyn FileSystem> {
+    milena_host::provided::<Arc<dyn FileSystem>>().cloned().unwrap_or_else(|| Arc::new(RealFs))
+}
+
+/// As [`Path::try_exists`], on [`of_host`].
+pub fn try_exists(path: &Path) -> io::Result<bool> {
+    match of_host().stat(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
+        found => found.map(|_| true),
+    }
+}
+
+/// As [`Path::exists`], on [`of_host`].
+pub fn exists(path: &Path) -> bool {
+    try_exists(path).unwrap_or(false)
+}
+
+/// As [`std::fs::read_to_string`], on [`of_host`].
+pub fn read_to_string(path: &Path) -> io::Result<String> {
+    let file = of_host().open(path, Open::Existing)?;
+    String::from_utf8(read_exact_at(&*file, 0, file.len()? as usize)?).map_err(io::Error::other)
+}
+
+/// As [`std::fs::write`], on [`of_host`]. Nothing is synced.
+pub fn write(path: &Path, text: &str) -> io::Result<()> {
+    write_all_at(&*of_host().open(path, Open::Truncate)?, &mut [IoSlice::new(text.as_bytes())], 0)
+}
 
 /// A file system: everything that names a path.
 pub trait FileSystem: Debug + Send + Sync {
@@ -63,6 +93,8 @@ pub trait FileSystem: Debug + Send + Sync {
     fn remove_dir_all(&self, dir: &Path) -> io::Result<()>;
     /// Makes creations, renames and removals in `dir` durable.
     fn sync_dir(&self, dir: &Path) -> io::Result<()>;
+    /// The size of the file system that holds `dir`, and its free bytes.
+    fn space(&self, dir: &Path) -> Option<milena_disk::Volume>;
     /// Opens the file system that holds `dir`, to sync it as a whole.
     fn open_volume(&self, dir: &Path) -> io::Result<Box<dyn Volume>>;
     /// Takes an exclusive lock on a file, created if absent; held until the guard is dropped or the process ends.
@@ -151,6 +183,12 @@ pub struct Stat {
     /// Last modification, in milliseconds since 1970.
     pub modified_ms: i64,
     pub is_dir: bool,
+}
+
+impl Stat {
+    pub fn modified(&self) -> SystemTime {
+        UNIX_EPOCH + Duration::from_millis(self.modified_ms.max(0) as u64)
+    }
 }
 
 /// One name in a directory.

@@ -1,4 +1,5 @@
 //! The operating system's files.
+#![allow(clippy::disallowed_methods, reason = "these are the files of the real machine")]
 
 use std::io::{self, IoSlice};
 use std::ops::Range;
@@ -126,6 +127,10 @@ impl FileSystem for RealFs {
         // The parent of a relative path of one name is the empty path.
         let dir = if dir.as_os_str().is_empty() { Path::new(".") } else { dir };
         std::fs::File::open(dir)?.sync_all()
+    }
+
+    fn space(&self, dir: &Path) -> Option<milena_disk::Volume> {
+        milena_disk::Volume::of(dir)
     }
 
     fn open_volume(&self, dir: &Path) -> io::Result<Box<dyn Volume>> {

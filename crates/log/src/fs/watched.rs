@@ -13,14 +13,14 @@ use super::{Entry, File, FileSystem, Open, Stat, Volume, Wait};
 
 /// Another file system, watched.
 #[derive(Debug)]
-pub struct WatchedFs<F> {
-    inner: F,
+pub struct WatchedFs {
+    inner: Arc<dyn FileSystem>,
     health: Arc<Health>,
 }
 
-impl<F> WatchedFs<F> {
+impl WatchedFs {
     /// Tells `health` of every change in `inner`.
-    pub fn new(inner: F, health: Arc<Health>) -> Self {
+    pub fn new(inner: Arc<dyn FileSystem>, health: Arc<Health>) -> Self {
         Self { inner, health }
     }
 
@@ -42,7 +42,7 @@ impl<F> WatchedFs<F> {
     }
 }
 
-impl<F: FileSystem> FileSystem for WatchedFs<F> {
+impl FileSystem for WatchedFs {
     fn open(&self, path: &Path, how: Open) -> io::Result<Arc<dyn File>> {
         let open = || self.inner.open(path, how);
         let file = if how == Open::Existing { self.noted(path, open()) } else { self.create(path, open) }?;
@@ -107,6 +107,10 @@ impl<F: FileSystem> FileSystem for WatchedFs<F> {
         self.health
             .during(Kind::Sync, || self.inner.sync_dir(dir))
             .inspect_err(|_| self.health.write_faults().suspect(dir))
+    }
+
+    fn space(&self, dir: &Path) -> Option<milena_disk::Volume> {
+        self.inner.space(dir)
     }
 
     fn open_volume(&self, dir: &Path) -> io::Result<Box<dyn Volume>> {

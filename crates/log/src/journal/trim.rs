@@ -62,14 +62,8 @@ impl Trim {
         let left = self.unsynced.len() - count;
         let logs = Mutex::new(self.unsynced[left..].iter().filter(|_| !is_on(Bug::TrimJournalBeforeSync)));
         let work = || std::iter::from_fn(|| lock(&logs).next()).try_for_each(|it| it.sync(&*storage.fs));
-        std::thread::scope(|scope| {
-            // At the limit of threads, fewer of them do the work.
-            let start = |_| std::thread::Builder::new().spawn_scoped(scope, work).ok();
-            let others =
-                Vec::from_iter((1..count.div_ceil(SYNCS_OF_THREAD).min(MOST_THREADS)).filter_map(start));
-            work()?;
-            others.into_iter().try_for_each(|it| it.join().unwrap_or_else(|it| std::panic::resume_unwind(it)))
-        })?;
+        let threads = count.div_ceil(SYNCS_OF_THREAD).min(MOST_THREADS);
+        milena_host::thread::on_several(threads, work).into_iter().collect::<Result<(), _>>()?;
         self.unsynced.truncate(left);
         Ok(())
     }

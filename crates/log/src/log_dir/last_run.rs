@@ -73,11 +73,12 @@ impl LogDir {
 
     /// When the last run ended, if it did so cleanly. [`LogDir::begin`] forgets it.
     pub fn stopped_at(&self) -> Option<std::time::SystemTime> {
-        std::fs::metadata(self.root.join(CLEAN_SHUTDOWN)).ok()?.modified().ok()
+        Some(self.fs.stat(&self.root.join(CLEAN_SHUTDOWN)).ok()?.modified())
     }
 
     /// Whether the mark of the last run was created after its last change, as by a tool that restores files with their
     /// times. The logs may then be older than they seem. [`LogDir::mark_running`] forgets it.
+    #[expect(clippy::disallowed_methods, reason = "only real files have a time of creation")]
     pub fn is_copy(&self) -> bool {
         let mark = [CLEAN_SHUTDOWN, RUNNING].iter().find_map(|it| std::fs::metadata(self.root.join(it)).ok());
         mark.is_some_and(

@@ -1,4 +1,5 @@
 //! The log as its owner sees it, on a file system in memory that fails, tears and forgets.
+#![allow(clippy::disallowed_methods, reason = "these tests run on the real machine")]
 
 mod apache;
 mod behaviour;

@@ -180,7 +180,10 @@ impl MirrorManager {
             return step;
         }
         let manager = Arc::clone(self);
-        match tokio::task::spawn_blocking(move || manager.data_dirs.try_checkpoint(&manager.partitions)).await
+        match milena_host::thread::spawn_blocking(move || {
+            manager.data_dirs.try_checkpoint(&manager.partitions)
+        })
+        .await
         {
             Ok(Ok(())) => replica.copy(position, response, permits),
             _ => CopyStep::Later("the checkpoints cannot be written".to_owned()),

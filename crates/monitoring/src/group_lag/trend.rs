@@ -1,8 +1,9 @@
 //! How fast the lag of a group has shrunk in the last minutes.
 
 use std::collections::VecDeque;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
+use milena_host::Instant;
 use milena_reports::GroupLag;
 
 /// How far the speed is looked back for.

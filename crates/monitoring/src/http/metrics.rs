@@ -11,11 +11,12 @@ pub(super) mod quorum;
 mod schemas;
 pub(super) mod zones;
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use milena_cluster::liveness::Liveness;
 use milena_cluster::raft_leadership::is_followed;
 use milena_controller::conditions;
+use milena_host::Instant;
 use milena_metadata::{Image, Partition};
 use milena_requests::api::services::Services;
 use milena_server_common::meters::Traffic;

@@ -38,6 +38,7 @@ use milena_listeners::sockets::{ListenError, Wildcard, bind_host};
 use milena_listeners::tls::ListenerTls;
 use milena_server_common::task;
 use milena_tls::Settings;
+use milena_transport::ServerSocket;
 use milena_transport::{Accepted, Listener, Stream};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
@@ -108,7 +109,7 @@ pub fn check(config: &BrokerConfig) -> Result<(), ListenError> {
 }
 
 /// The sockets of the listener; none if it is disabled or the default port is taken.
-fn bind(config: &BrokerConfig) -> Result<Vec<std::net::TcpListener>, ListenError> {
+fn bind(config: &BrokerConfig) -> Result<Vec<ServerSocket>, ListenError> {
     let address = config.http_listener().trim().to_owned();
     if address.is_empty() {
         return Ok(Vec::new());
@@ -123,7 +124,7 @@ fn bind(config: &BrokerConfig) -> Result<Vec<std::net::TcpListener>, ListenError
     }
 }
 
-fn listen(address: &str) -> io::Result<Vec<std::net::TcpListener>> {
+fn listen(address: &str) -> io::Result<Vec<ServerSocket>> {
     let not_an_address = || io::Error::new(io::ErrorKind::InvalidInput, "an address is given as host:port");
     let (host, port) = split_address(address).ok_or_else(not_an_address)?;
     let sockets = bind_host(&host, port, Wildcard::BothFamilies).map_err(|refused| refused.source)?;

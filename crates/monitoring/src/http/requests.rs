@@ -1,8 +1,8 @@
 //! Metrics of requests: their number, and how long they take.
 
 use std::fmt::Display;
-use std::time::Instant;
 
+use milena_host::Instant;
 use milena_requests::api::services::Services;
 use milena_server_common::latencies::{Buckets, RequestTimes, Summary, bound, quantile};
 use milena_server_common::meters;

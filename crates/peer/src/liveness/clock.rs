@@ -1,15 +1,7 @@
-//! The clock for leases: it continues while the machine is suspended, and cannot be changed.
+//! When the regular work of the heartbeat thread is due.
 
-use crate::platform;
-use rustix::time::clock_gettime;
 use std::time::Duration;
 use tokio::time::Instant;
-
-/// Time since the machine started, including suspended time.
-pub fn boottime() -> Duration {
-    let now = clock_gettime(platform::CLOCK_WITH_SUSPEND);
-    Duration::new(now.tv_sec.max(0) as u64, now.tv_nsec.max(0) as u32)
-}
 
 /// The times of all regular work, counted from one moment, so that the thread wakes once for everything that is due.
 #[derive(Clone, Copy)]

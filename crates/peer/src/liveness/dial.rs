@@ -1,6 +1,7 @@
 //! The heartbeat stream to one peer: opened by this node, read all the time, and opened again as soon as it ends.
 
-use super::clock::{Beats, boottime};
+use super::boottime;
+use super::clock::Beats;
 use super::shared::SharedState;
 use super::socket::{End, Socket};
 use crate::addresses::Addresses;

@@ -3,7 +3,7 @@
 //! A controller with a quorum promises a broker not to fence it for silence before a certain time. The broker checks
 //! its clock before each acknowledgement. No timer is involved, because timers of a paused process are paused too.
 
-use super::clock::boottime;
+use super::boottime;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 

@@ -16,15 +16,15 @@ mod socket;
 mod wall_clock;
 
 pub use crate::generated::liveness::liveness_server::{Liveness as Service, LivenessServer};
-pub use clock::boottime;
 pub use lease::Lease;
+pub use milena_host::clock::{since_boot as boottime, unix_ms as own_unix_ms};
 pub use milena_liveness::{
     Cause, DeathReport, Detector, DiskState, Evidence, Expectations, Health, HeartbeatBody, Incarnation,
     LogEnd, Members, Path, PeerHealth, PeerState, Wants, disk_pause,
 };
 pub use raft_status::RaftStatus;
 pub use shared::Ask;
-pub use wall_clock::{agreed_clock, own_unix_ms};
+pub use wall_clock::agreed_clock;
 
 use crate::addresses::Addresses;
 use crate::identity::Identity;
@@ -67,17 +67,12 @@ impl Liveness {
     ) -> io::Result<Liveness> {
         let shared = Arc::new(SharedState::new(identity.node(), incarnation, lease, expect, ask));
         let stop = CancellationToken::new();
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         let running = run(shared.clone(), identity.clone(), addresses.clone(), stop.clone());
-        std::thread::Builder::new().name("liveness".to_owned()).spawn(milena_critical::thread(
-            "heartbeats",
-            move || {
-                urgent();
-                runtime.block_on(running);
-                // The resolution of a name may hang; it is not waited for.
-                runtime.shutdown_background();
-            },
-        ))?;
+        milena_host::thread::spawn_runtime(
+            "liveness",
+            urgent,
+            milena_host::critical::task("heartbeats", running),
+        )?;
         let probes = Arc::default();
         Ok(Liveness { shared, identity, addresses, probes, _running: Arc::new(stop.drop_guard()) })
     }
@@ -216,7 +211,7 @@ async fn run(shared: Arc<SharedState>, identity: Identity, addresses: Addresses,
                 dialling.retain(|node, task| peers.contains_key(node) || { task.abort(); false });
                 for node in peers.into_keys() {
                     let attend = || dial::attend(shared.clone(), identity.clone(), addresses.clone(), node, beats);
-                    dialling.entry(node).or_insert_with(|| tokio::spawn(milena_critical::task("heartbeats", attend())));
+                    dialling.entry(node).or_insert_with(|| tokio::spawn(milena_host::critical::task("heartbeats", attend())));
                 }
             }
         }

@@ -3,11 +3,11 @@
 //! It is shared by the thread with outgoing connections and the service for incoming ones. Every decision is made under
 //! one lock, held for microseconds.
 
-use super::clock::boottime;
 use super::lease::Lease;
 use super::message;
 use super::raft_status::RaftStatus;
-use super::wall_clock::{WallClocks, is_confirmed, own_unix_ms};
+use super::wall_clock::{WallClocks, is_confirmed};
+use super::{boottime, own_unix_ms};
 use crate::generated::liveness as proto;
 use milena_liveness::{
     Expectations, Health, Incarnation, Monitor, Paces, Path, PeerState, PeerStateChange, Wants,

@@ -1,24 +1,18 @@
-//! The wall clock of this machine, and the one on which the nodes agree.
+//! The wall clock on which the nodes agree.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicI64, Ordering};
-use std::time::{SystemTime, UNIX_EPOCH};
 
+use milena_host::NodeLocal;
 use milena_liveness::{AgreedClock, CLOCK_TOLERANCE_MS, Clocks, Echo};
 use milena_quorum::NodeId;
 use tracing::{info, warn};
 
-use super::boottime;
+use super::{boottime, own_unix_ms};
 
 const UNKNOWN: i64 = i64::MIN;
 /// The fields of the [`AgreedClock`], counted from zero of [`boottime`].
-static AGREED: [AtomicI64; 2] = [const { AtomicI64::new(UNKNOWN) }; 2];
-
-/// Milliseconds since 1970 on this machine's clock, right or wrong.
-#[inline]
-pub fn own_unix_ms() -> i64 {
-    SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as i64
-}
+static AGREED: NodeLocal<[AtomicI64; 2]> = NodeLocal::new(|| [UNKNOWN; 2].map(AtomicI64::new));
 
 /// The clock that this node goes by; `None` while it knows no other one.
 #[inline]

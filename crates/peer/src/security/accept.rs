@@ -1,7 +1,6 @@
 //! The end that accepts a connection.
 
 use std::io::{self, ErrorKind};
-use std::os::fd::AsFd;
 use std::time::Duration;
 
 use milena_quorum::NodeId;
@@ -138,11 +137,11 @@ impl PeerSecurity {
 
     /// Ends an unencrypted connection as soon as the mode requires encryption.
     fn end_when_required(&self, accepted: &Accepted) -> io::Result<EndedWithMode> {
-        let socket = closed_first(accepted.second_descriptor()?);
+        let socket = accepted.ender()?.with_descriptor(closed_first);
         let mut current = self.shared.current.subscribe();
         let ending = tokio::spawn(async move {
             if current.wait_for(|current| !current.mode.accepts_plain()).await.is_ok() {
-                let _ = milena_transport::end(socket.as_fd());
+                socket.end();
             }
         });
         Ok(EndedWithMode(ending))

@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
+use milena_host::Instant;
 use milena_quorum::NodeId;
 use milena_tls::names_host;
 use milena_transport::Stream;

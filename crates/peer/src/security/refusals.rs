@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::net::IpAddr;
 use std::sync::Mutex;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
+use milena_host::Instant;
 use tracing::warn;
 
 /// Shortest time between two equal log lines about the same address.

@@ -1,10 +1,11 @@
 //! The folders that keep what a leader's history has replaced: their names, and their limits in number and age.
 
 use milena_disk::ASIDE_MS;
+use milena_log::fs;
 use milena_state_machine::GroupId;
+use std::io;
 use std::path::{Path, PathBuf};
 use std::time::{SystemTime, UNIX_EPOCH};
-use std::{fs, io};
 
 /// One restore may roll back each of a broker's four groups.
 const MOST_ROLLBACKS: usize = 4;
@@ -14,10 +15,7 @@ pub fn delete_expired_copies(data_dir: &Path, now_ms: i64) -> io::Result<()> {
     let copies = all_copies(data_dir)?;
     let expired = copies.iter().filter(|(made_ms, _)| now_ms.saturating_sub(*made_ms) > ASIDE_MS);
     // A folder that cannot be deleted must not keep the others.
-    expired
-        .filter_map(|(_, path)| fs::remove_dir_all(path).err())
-        .reduce(|first, _| first)
-        .map_or(Ok(()), Err)
+    expired.filter_map(|(_, path)| remove(path).err()).reduce(|first, _| first).map_or(Ok(()), Err)
 }
 
 /// Whether a leader's history of `group` has replaced this node's own within the last week.
@@ -25,6 +23,10 @@ pub fn has_replaced_history(data_dir: &Path, group: GroupId) -> io::Result<bool>
     Ok(all_copies(data_dir)?
         .iter()
         .any(|(_, path)| path.extension().is_some_and(|it| *it == *group.to_string())))
+}
+
+fn remove(copy: impl AsRef<Path>) -> io::Result<()> {
+    fs::of_host().remove_dir_all(copy.as_ref())
 }
 
 fn all_copies(data_dir: &Path) -> io::Result<Vec<(i64, PathBuf)>> {
@@ -52,11 +54,11 @@ impl Before {
         let earlier =
             Self::list(&[self], data_dir)?.into_iter().map(|(_, path)| path).filter(|it| it != newest);
         match self {
-            Self::Rollback => earlier.rev().skip(MOST_ROLLBACKS - 1).try_for_each(fs::remove_dir_all),
+            Self::Rollback => earlier.rev().skip(MOST_ROLLBACKS - 1).try_for_each(remove),
             // A slow member gets one snapshot after another, and only its first copy can be of another history.
             Self::Snapshot => {
                 let of_group: Vec<_> = earlier.filter(|it| it.extension() == newest.extension()).collect();
-                of_group.iter().skip(1).rev().skip(1).try_for_each(fs::remove_dir_all)
+                of_group.iter().skip(1).rev().skip(1).try_for_each(remove)
             }
         }
     }
@@ -70,15 +72,14 @@ impl Before {
 
     /// The copies of these kinds with their times, the oldest first.
     fn list(kinds: &[Self], data_dir: &Path) -> io::Result<Vec<(i64, PathBuf)>> {
-        let copy = |entry: fs::DirEntry| {
-            let name = entry.file_name();
+        let copy = |entry: &fs::Entry| {
             let (made_ms, group) =
-                kinds.iter().find_map(|it| name.to_str()?.strip_prefix(it.prefix()))?.split_once('.')?;
+                kinds.iter().find_map(|it| entry.name.strip_prefix(it.prefix()))?.split_once('.')?;
             // A topic may have such a name, but the folders of its partitions have a hyphen.
-            (!group.contains('-') && entry.file_type().ok()?.is_dir())
-                .then_some((made_ms.parse().ok()?, entry.path()))
+            (!group.contains('-') && entry.stat.is_dir)
+                .then_some((made_ms.parse().ok()?, data_dir.join(&entry.name)))
         };
-        let mut copies: Vec<_> = fs::read_dir(data_dir)?.flatten().filter_map(copy).collect();
+        let mut copies: Vec<_> = fs::of_host().list(data_dir)?.iter().filter_map(copy).collect();
         copies.sort();
         Ok(copies)
     }

@@ -8,10 +8,11 @@ use crate::disk::{Disk, read_all};
 use crate::error::OpenError;
 use crate::state::SnapshotFile;
 use crate::wal::{Cut, Wal};
+use milena_log::fs;
 use milena_state_machine::GroupId;
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::{fs, io};
 
 /// Extension of a marker. Its name is the number of the group, and its text says what is rolled back.
 const MARKER: &str = "rollback";
@@ -32,12 +33,12 @@ pub(crate) fn request(disk: &dyn Disk, raft_dir: &Path, group: GroupId, what: &s
 
 /// Removes the marker of `group`, if there is one.
 pub(crate) fn withdraw(raft_dir: &Path, group: GroupId) -> io::Result<()> {
-    unless_absent(fs::remove_file(marker(raft_dir, group)))
+    unless_absent(fs::of_host().remove_file(&marker(raft_dir, group)))
 }
 
 /// Ends the reports of [`perform`] about earlier rollbacks.
 pub(crate) fn acknowledge(raft_dir: &Path) -> io::Result<()> {
-    unless_absent(fs::remove_file(raft_dir.join(PERFORMED)))
+    unless_absent(fs::of_host().remove_file(&raft_dir.join(PERFORMED)))
 }
 
 /// Rolls back the groups that have a marker, and returns whether any rollback is not acknowledged yet. Neither log nor
@@ -62,7 +63,7 @@ fn roll_back(
 ) -> io::Result<()> {
     let marker = marker(raft_dir, group);
     let what = String::from_utf8_lossy(&read_all(&*disk.open(&marker)?)?).into_owned();
-    let kept = Before::Rollback.path(data_dir, group, fs::metadata(&marker)?.modified()?);
+    let kept = Before::Rollback.path(data_dir, group, fs::of_host().stat(&marker)?.modified());
     wal.cut(group.0, Cut::RolledBack(keep_aside(disk, data_dir, raft_dir, &kept)?))?;
     wal.close();
     if let Some(failure) = wal.failure() {
@@ -79,18 +80,27 @@ fn roll_back(
 /// Copies log and snapshots to `kept`, and moves the applied state there. The other groups build theirs again.
 fn keep_aside(disk: &dyn Disk, data_dir: &Path, raft_dir: &Path, kept: &Path) -> io::Result<KeptAside> {
     let (copy, unfinished) = (kept.join("raft"), kept.join("raft.new"));
-    if !copy.exists() {
+    if !fs::exists(&copy) {
         disk.create_dir(&unfinished)?;
         for from in disk.list(raft_dir)?.iter().filter(|it| it.extension().is_none_or(|it| it != MARKER)) {
             let to = unfinished.join(from.file_name().expect("it is a file"));
-            disk.again_with_room(&mut || fs::copy(from, &to).and_then(|_| disk.open(&to)?.sync()))?;
+            disk.again_with_room(&mut || copy_file(disk, from, &to))?;
         }
         disk.sync_dir(&unfinished)?;
         disk.rename(&unfinished, &copy)?;
     }
-    unless_absent(fs::rename(data_dir.join("state"), kept.join("state")))?;
+    unless_absent(fs::of_host().rename(&data_dir.join("state"), &kept.join("state")))?;
     disk.sync_dir(kept)?;
     disk.sync_dir(data_dir).map(|()| KeptAside(()))
+}
+
+fn copy_file(disk: &dyn Disk, from: &Path, to: &Path) -> io::Result<()> {
+    let (from, to, mut piece) = (disk.open(from)?, disk.create(to)?, vec![0; 1 << 20]);
+    for position in (0..from.len()?).step_by(piece.len()) {
+        let len = from.read_at(position, &mut piece)?;
+        to.write_at(position, &piece[..len])?;
+    }
+    to.sync()
 }
 
 fn marker(raft_dir: &Path, group: GroupId) -> PathBuf {

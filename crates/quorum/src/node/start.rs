@@ -108,7 +108,7 @@ impl NodeInner {
             let handle = self.handle(history, raft.clone(), state_writer, (candidacy, voters), unreadable);
             // The start may have read only the head of the snapshot. If it cannot be written again, the group stops.
             handle.own_task(tokio::spawn(async move { drop(writer.sound_snapshot(&disk).await) }));
-            handle.own_task(tokio::spawn(milena_critical::task(
+            handle.own_task(tokio::spawn(milena_host::critical::task(
                 "Raft elections",
                 elections::run(raft.clone(), network),
             )));
@@ -168,17 +168,17 @@ impl NodeInner {
         let rules = Rules { keep_entries: self.config.keep_entries, max_segments };
         let me = self.config.node_id;
         let follower = follow(group, me, raft.clone(), candidacy, applied.clone(), (sender, voters.clone()));
-        let follower = tokio::spawn(milena_critical::task("Raft leadership", follower));
-        let maintainer = tokio::spawn(milena_critical::task(
+        let follower = tokio::spawn(milena_host::critical::task("Raft leadership", follower));
+        let maintainer = tokio::spawn(milena_host::critical::task(
             "Raft snapshots",
             maintain(group, raft.clone(), self.wal.clone(), state_writer.clone(), rules),
         ));
-        let finishing = tokio::spawn(milena_critical::task(
+        let finishing = tokio::spawn(milena_host::critical::task(
             "Raft change of voters",
             joint_consensus::finish(group, raft.clone()),
         ));
         let comparing = history.clone().compare_states(raft.clone(), leader.clone());
-        let comparing = tokio::spawn(milena_critical::task("Raft comparison of states", comparing));
+        let comparing = tokio::spawn(milena_host::critical::task("Raft comparison of states", comparing));
         let (core, inbound) = (raft.clone(), self.inbound.clone());
         // openraft logs an error for every message that it can no longer handle.
         let closer = tokio::spawn(async move {

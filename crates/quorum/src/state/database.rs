@@ -7,6 +7,7 @@
 //! | `h`, the group | the head of the table; absent while its blocks change |
 //!
 //! Releases up to 0.11.0 have a tree for each group. Such trees are dropped, and snapshot and log rebuild the state.
+#![allow(clippy::disallowed_methods, reason = "sled keeps real files")]
 
 use super::table::{BlockChanges, Table};
 use milena_state_machine::GroupId;

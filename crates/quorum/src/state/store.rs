@@ -3,6 +3,7 @@
 //! sled survives `kill -9` but not every power loss, and it skips what it cannot read. So a table counts only if it fits
 //! its checksum, and it is never the only copy: the Raft log is purged only below a snapshot that this crate has flushed
 //! itself. A database that is not sound is moved aside. One that fails or has grown too large is written anew from memory.
+#![allow(clippy::disallowed_methods, reason = "sled keeps real files")]
 
 use super::database::{self, Contents};
 use super::table::Table;
@@ -10,6 +11,7 @@ use crate::disk::Disk;
 use crate::error::OpenError;
 use crate::message::Applied;
 use bytes::Bytes;
+use milena_host::Instant;
 use milena_state_machine::{Change, GroupId};
 use rustix::io::Errno;
 use std::collections::{BTreeMap, VecDeque};
@@ -18,7 +20,7 @@ use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// Sums that are remembered for each group. Busy nodes note them at different positions, and need one in common to compare.
 const RECENT_SUMS: usize = 64;
@@ -51,6 +53,29 @@ enum Database {
     Useless,
     /// For good: another node of this process may have opened it.
     Closed,
+    /// sled needs real files and threads. A simulated node starts as if its folder had been deleted.
+    Absent,
+}
+
+impl Database {
+    fn open(
+        disk: &dyn Disk,
+        dir: &Path,
+        identity: [u8; 16],
+        cache_bytes: u64,
+    ) -> Result<(Self, BTreeMap<GroupId, Table>), OpenError> {
+        wait_until_free(dir).map_err(OpenError::io("open", dir))?;
+        let open = || read_when_there_is_space(disk, dir, cache_bytes, identity);
+        let (db, Contents { tables, has_leftovers }) = match open() {
+            Ok(opened) => opened,
+            Err(reason) if is_full(&reason) => return Err(OpenError::io("open", dir)(reason)),
+            Err(reason) => {
+                set_aside(dir, &reason)?;
+                open().map_err(OpenError::io("create", dir))?
+            }
+        };
+        Ok((if has_leftovers { Self::Useless } else { Self::Open(db) }, tables))
+    }
 }
 
 impl StateStore {
@@ -62,15 +87,9 @@ impl StateStore {
         identity: [u8; 16],
         cache_bytes: u64,
     ) -> Result<Arc<StateStore>, OpenError> {
-        wait_until_free(dir).map_err(OpenError::io("open", dir))?;
-        let open = || read_when_there_is_space(&*disk, dir, cache_bytes, identity);
-        let (db, Contents { tables, has_leftovers }) = match open() {
-            Ok(opened) => opened,
-            Err(reason) if is_full(&reason) => return Err(OpenError::io("open", dir)(reason)),
-            Err(reason) => {
-                set_aside(dir, &reason)?;
-                open().map_err(OpenError::io("create", dir))?
-            }
+        let (database, tables) = match milena_host::is_simulated() {
+            true => (Database::Absent, BTreeMap::new()),
+            false => Database::open(&*disk, dir, identity, cache_bytes)?,
         };
         let tables = tables.into_iter().map(|(group, table)| (group, Arc::new(Mutex::new(table))));
         Ok(Arc::new(StateStore {
@@ -78,7 +97,7 @@ impl StateStore {
             dir: dir.to_owned(),
             identity,
             cache_bytes,
-            database: Mutex::new(if has_leftovers { Database::Useless } else { Database::Open(db) }),
+            database: Mutex::new(database),
             tables: Mutex::new(tables.collect()),
             sums: Mutex::default(),
         }))
@@ -115,6 +134,10 @@ impl StateStore {
         let db = match &*database {
             Database::Open(db) => Some(db.clone()),
             Database::Useless => None,
+            Database::Absent => {
+                tables[&group].lock().unwrap().take_unstored();
+                return Ok(());
+            }
             Database::Closed => return Err(io::Error::other("applied state: the database is closed")),
         };
         *database = Database::Useless;
@@ -212,7 +235,7 @@ impl GroupState {
         }
         let mut pause = Duration::ZERO;
         let stored = self.store.disk.again_with_room(&mut || {
-            std::thread::sleep(pause);
+            milena_host::waiting::sleep(pause);
             pause = (pause * 2).clamp(SHORTEST_PAUSE, LONGEST_PAUSE);
             self.store.write(self.group)
         });
@@ -238,7 +261,7 @@ fn wait_until_free(dir: &Path) -> io::Result<()> {
             let held = "the database is still open in this or another process";
             return Err(io::Error::new(io::ErrorKind::ResourceBusy, held));
         }
-        std::thread::sleep(Duration::from_millis(1));
+        milena_host::waiting::sleep(Duration::from_millis(1));
     }
     Ok(())
 }

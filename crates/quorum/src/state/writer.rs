@@ -8,16 +8,17 @@ use crate::convert::{log_id_to, meta_to, stored_membership_from};
 use crate::disk::{Disk, run_blocking};
 use crate::history::copies::Before;
 use crate::types::{LogId, SnapshotMeta};
+use milena_host::waiting::{Bell, Receiver, Sender, channel};
+use milena_host::{Instant, clock, thread};
 use milena_state_machine::GroupId;
 use rustix::process::{getpid, getpriority_process, setpriority_process};
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, TryRecvError, channel};
-use std::sync::{Arc, Mutex, OnceLock};
-use std::thread;
-use std::time::{Duration, Instant, SystemTime};
+use std::sync::mpsc::{RecvTimeoutError, TryRecvError};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot, watch};
 
 /// Limit of the changes that wait to be stored, in KiB. Applying waits beyond it.
@@ -68,8 +69,8 @@ pub(crate) struct StateWriter {
     jobs: Mutex<Sender<Job>>,
     /// The first job starts the thread, so a group that is never formed has none.
     unstarted: Mutex<Option<Worker>>,
-    /// It sleeps while it collects batches.
-    thread: OnceLock<thread::Thread>,
+    /// The thread sleeps while it collects batches.
+    is_urgent: Arc<Bell>,
     queue: Arc<Semaphore>,
     current: Arc<Mutex<Option<SnapshotFile>>>,
     snapshot_due: watch::Receiver<bool>,
@@ -113,11 +114,12 @@ impl StateWriter {
             changed_at: None,
             stored_at: Instant::now(),
             gathers_for: MERGE_AFTER,
+            is_urgent: Arc::default(),
         };
         let state_writer = StateWriter {
             jobs: Mutex::new(jobs),
             unstarted: Mutex::default(),
-            thread: OnceLock::new(),
+            is_urgent: Arc::clone(&worker.is_urgent),
             queue: Arc::new(Semaphore::new(QUEUED_KIB)),
             current,
             snapshot_due,
@@ -231,14 +233,14 @@ impl StateWriter {
     fn give(&self, job: Job) -> io::Result<()> {
         if let Some(worker) = self.unstarted.lock().unwrap().take() {
             let name = format!("state-{}", worker.setup.group.0);
-            let started =
-                thread::Builder::new().name(name).stack_size(1 << 20).spawn(move || worker.run())?;
-            self.thread.get_or_init(|| started.thread().clone());
+            thread::spawn_with_stack(&name, 1 << 20, Box::new(move || worker.run()))?;
         }
         let queued_bytes = (QUEUED_KIB - self.queue.available_permits()) << 10;
         let is_urgent = !matches!(job, Job::Store(..)) || queued_bytes >= BATCH_BYTES;
         self.jobs.lock().unwrap().send(job).map_err(|_| self.gone())?;
-        self.thread.get().filter(|_| is_urgent).inspect(|it| it.unpark());
+        if is_urgent {
+            self.is_urgent.ring();
+        }
         Ok(())
     }
 
@@ -274,6 +276,7 @@ struct Worker {
     stored_at: Instant,
     /// See [`MERGE_AFTER`].
     gathers_for: Duration,
+    is_urgent: Arc<Bell>,
 }
 
 impl Worker {
@@ -344,13 +347,13 @@ impl Worker {
             let earliest = *self.changed_at.get_or_insert_with(Instant::now) + STORE_AFTER;
             let pause = Duration::from_secs_f64(bytes as f64 / STORE_RATE);
             let due = earliest.max(self.stored_at + pause);
-            match due.checked_duration_since(Instant::now()).map(|left| self.received.recv_timeout(left)) {
+            match (due > Instant::now()).then(|| self.received.recv_until(due)) {
                 Some(Ok(job)) => return Ok(Some(job)),
                 Some(Err(RecvTimeoutError::Disconnected)) => return Ok(None),
                 Some(Err(RecvTimeoutError::Timeout)) | None => self.store()?,
             }
         }
-        Ok(self.received.recv().ok())
+        Ok(self.received.recv())
     }
 
     fn store(&mut self) -> io::Result<()> {
@@ -370,7 +373,7 @@ impl Worker {
         while bytes < BATCH_BYTES && !batches.last().is_some_and(|it| sum::is_common(it.last.index())) {
             match self.received.try_recv() {
                 Err(TryRecvError::Empty) if Instant::now() < until => {
-                    thread::park_timeout(until.saturating_duration_since(Instant::now()))
+                    self.is_urgent.wait(until.saturating_duration_since(Instant::now()));
                 }
                 Err(_) => break,
                 Ok(Job::Store(batch, permit)) => {
@@ -433,10 +436,10 @@ impl Worker {
             return Ok(());
         };
         let (disk, group) = (self.setup.disk.clone(), self.setup.group);
-        let kept = Before::Snapshot.path(&data_dir, group, SystemTime::now());
+        let kept = Before::Snapshot.path(&data_dir, group, clock::wall());
         let dir = kept.join("raft");
         disk.again_with_room(&mut || disk.create_dir(&dir).map(drop))?;
-        self.write_state_to(&dir).inspect_err(|_| drop(std::fs::remove_dir_all(&kept)))?;
+        self.write_state_to(&dir).inspect_err(|_| drop(milena_log::fs::of_host().remove_dir_all(&kept)))?;
         disk.sync_dir(&kept)?;
         disk.sync_dir(&data_dir)?;
         tracing::info!(%group, index = last.index, kept = %kept.display(), event = "quorum", "the leader's snapshot replaces the applied state; a copy is kept");

@@ -4,6 +4,8 @@
 
 use std::path::Path;
 
+use milena_log::fs;
+
 use super::crc32c;
 
 const NAME: &str = "end";
@@ -11,12 +13,12 @@ const NAME: &str = "end";
 /// Not synced, and errors are ignored: a mark that cannot be read is ignored too.
 pub(super) fn write(dir: &Path, segment: u32, position: u64) {
     let text = format!("{segment} {position}");
-    let _ = std::fs::write(dir.join(NAME), format!("{text} {}", crc32c(text.as_bytes())));
+    let _ = fs::write(&dir.join(NAME), &format!("{text} {}", crc32c(text.as_bytes())));
 }
 
 /// Segment and position.
 pub(super) fn read(dir: &Path) -> Option<(u32, u64)> {
-    let text = std::fs::read_to_string(dir.join(NAME)).ok()?;
+    let text = fs::read_to_string(&dir.join(NAME)).ok()?;
     let (text, _) = text.rsplit_once(' ').filter(|(text, crc)| crc.parse() == Ok(crc32c(text.as_bytes())))?;
     let (segment, position) = text.split_once(' ')?;
     segment.parse().ok().zip(position.parse().ok())

@@ -22,11 +22,12 @@ mod tests;
 use crate::disk::{Disk, DiskFile};
 use crate::error::OpenError;
 use bytes::Bytes;
+use milena_host::waiting::Condvar;
 use milena_state_machine::GroupId;
 use record::{HEADER, Head};
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard};
 use stream::State;
 use thiserror::Error;
 use tokio::sync::watch;
@@ -68,7 +69,7 @@ struct Shared {
 /// The open log. If it is dropped without [`Wal::close`], submitted records are still written, and errors only logged.
 pub(crate) struct Wal {
     shared: Arc<Shared>,
-    writer: Mutex<Option<std::thread::JoinHandle<()>>>,
+    writer: Mutex<Option<milena_host::thread::JoinHandle>>,
     /// Writes on request, on a disk without threads.
     #[cfg(any(test, feature = "simulation"))]
     by_hand: Mutex<Option<writer::Writer>>,
@@ -91,7 +92,7 @@ impl Wal {
             identity: found.identity,
             newest: watch::channel(found.segment).0,
             state: Mutex::new(State::new(found)),
-            wake: Condvar::new(),
+            wake: Condvar::default(),
         });
         #[cfg(any(test, feature = "simulation"))]
         if !shared.disk.has_threads() {
@@ -285,7 +286,7 @@ impl Wal {
         let damage = |it: &u32| recovery::verify(&*self.shared.disk, &self.shared.path(*it)).err();
         // A segment may be about to be created or deleted.
         let suspect = segments.iter().find(|it| damage(it).is_some())?;
-        std::thread::sleep(std::time::Duration::from_secs(1));
+        milena_host::waiting::sleep(std::time::Duration::from_secs(1));
         damage(suspect).filter(|_| self.shared.lock().segments.contains_key(suspect))
     }
 
@@ -318,7 +319,7 @@ impl Wal {
         }
         if let Some(writer) = self.writer.lock().unwrap().take() {
             // The writer panics only if a callback did; the log is then as after a crash.
-            let _ = writer.join();
+            writer.join();
         }
     }
 }

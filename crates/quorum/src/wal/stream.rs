@@ -1,5 +1,7 @@
 //! The stream of records in memory: submitted records, encoded in order, and the position of the next one.
 
+use milena_host::Instant;
+
 use super::group_log::{GroupLog, Slot, StoredVote};
 use super::record::{self, HEADER, Head, Kind, RawEntry, SegmentHead};
 use super::recovery::Recovered;
@@ -7,7 +9,7 @@ use super::{Done, Shared};
 use crate::disk::{DiskFile, SECTOR};
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// How long the first entry of a term waits for a command of its group. A new controller proposes one at once, which
 /// fences the previous controller, and both entries then need only one flush.

@@ -4,20 +4,19 @@ use super::stream::{Batch, Chunk, State};
 use super::{CACHE_BYTES, Shared, copy};
 use crate::disk::{DiskFile, SECTOR, read_all};
 use milena_bug_switches::{Bug, is_on};
+use milena_host::Instant;
+use milena_host::{critical, thread};
 use std::io;
 use std::sync::Arc;
-use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// How often the writer looks for segments that were deleted from outside.
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Starts the writer of a log; it ends when the log is closed.
-pub(super) fn spawn(shared: Arc<Shared>) -> io::Result<thread::JoinHandle<()>> {
-    thread::Builder::new()
-        .name("raft-log".to_owned())
-        .stack_size(256 << 10)
-        .spawn(milena_critical::thread("Raft log writer", move || Writer::new(shared).run()))
+pub(super) fn spawn(shared: Arc<Shared>) -> io::Result<thread::JoinHandle> {
+    let write = critical::thread("Raft log writer", move || Writer::new(shared).run());
+    thread::spawn_with_stack("raft-log", 256 << 10, Box::new(write))
 }
 
 pub(super) struct Writer {
@@ -64,8 +63,7 @@ impl Writer {
     pub(super) fn write_next(&mut self) -> bool {
         let (batch, end, keep_from, already_failed) = {
             let is_idle = |it: &mut State| it.pending.is_empty() && !it.closing;
-            let mut state =
-                self.shared.wake.wait_timeout_while(self.shared.lock(), CHECK_INTERVAL, is_idle).unwrap().0;
+            let mut state = self.shared.wake.wait_while(&self.shared.state, CHECK_INTERVAL, is_idle);
             if state.pending.is_empty() {
                 return !state.closing;
             }
@@ -74,7 +72,9 @@ impl Writer {
                 if left.is_zero() {
                     break;
                 }
-                state = self.shared.wake.wait_timeout(state, left).unwrap().0;
+                drop(state);
+                let is_open = |it: &mut State| it.pending.opening.is_some_and(|it| it.1 == until);
+                state = self.shared.wake.wait_while(&self.shared.state, left, is_open);
             }
             if self.direct.is_some() && !state.pending.chunks.is_empty() {
                 state.fill_sector();

@@ -12,12 +12,14 @@ mod throttle;
 
 use std::collections::HashSet;
 use std::panic::AssertUnwindSafe;
-use std::sync::{Arc, Condvar, Mutex};
-use std::thread::JoinHandle;
-use std::time::{Duration, Instant};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use milena_config::BrokerConfig;
 use milena_disk::SpaceLevel;
+use milena_host::Instant;
+use milena_host::thread::{self, JoinHandle};
+use milena_host::waiting::Condvar;
 use milena_log::CleaningError;
 use milena_server_common::clock;
 use milena_server_common::settings::Settings;
@@ -52,7 +54,7 @@ struct CleanerState {
     /// Topic and partition of the running cleanings. They are identified by name, because a topic that was deleted and
     /// created again under its name uses the same directories.
     under_way: HashSet<(Arc<str>, i32)>,
-    threads: Vec<JoinHandle<()>>,
+    threads: Vec<JoinHandle>,
 }
 
 impl LogCleaner {
@@ -70,7 +72,7 @@ impl LogCleaner {
             meters,
             throttle: Throttle::default(),
             state: Mutex::default(),
-            woken: Condvar::new(),
+            woken: Condvar::default(),
         })
     }
 
@@ -90,9 +92,7 @@ impl LogCleaner {
             std::mem::take(&mut state.threads)
         };
         self.woken.notify_all();
-        for thread in threads {
-            let _ = thread.join();
-        }
+        threads.into_iter().for_each(JoinHandle::join);
     }
 
     /// Starts missing threads, since `log.cleaner.threads` may grow at run time. Surplus threads end by themselves; the
@@ -107,10 +107,7 @@ impl LogCleaner {
             }
             let this = Arc::clone(self);
             let name = format!("log-cleaner-{index}");
-            match std::thread::Builder::new()
-                .name(name)
-                .spawn(task::critical_thread("log cleaner", move || this.work(index)))
-            {
+            match thread::spawn(&name, task::critical_thread("log cleaner", move || this.work(index))) {
                 Ok(thread) => state.threads.push(thread),
                 Err(error) => return warn!(%error, "log cleaner thread not started"),
             }
@@ -210,9 +207,7 @@ impl LogCleaner {
 
     /// Sleeps; false if the broker stops.
     fn sleep(&self, time: Duration) -> bool {
-        let state = self.state.lock().unwrap();
-        let (state, _) = self.woken.wait_timeout_while(state, time, |state| !state.stopping).unwrap();
-        !state.stopping
+        !self.woken.wait_while(&self.state, time, |state| !state.stopping).stopping
     }
 }
 

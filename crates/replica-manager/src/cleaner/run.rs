@@ -1,8 +1,9 @@
 //! One cleaning of one partition, from building the key table to the last swap.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use milena_disk::SpaceLevel;
+use milena_host::Instant;
 use milena_log::{Cleaning, CleaningError, CleaningOptions};
 use milena_records::Offset;
 use milena_server_common::clock;

@@ -1,7 +1,8 @@
 //! Applies `log.cleaner.io.max.bytes.per.second` to all cleaner threads together.
 
+use milena_host::Instant;
 use std::sync::Mutex;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// Time at which the bytes read and written so far are paid for.
 #[derive(Default)]

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use milena_host::sync_threads;
 use milena_log::{Error, Synced, Trim};
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{debug, info, warn};
@@ -12,7 +13,6 @@ use tracing::{debug, info, warn};
 use super::DataDir;
 use crate::journal_writer::JournalCounts;
 use crate::partitions::Partitions;
-use crate::sync_threads;
 
 /// The size of each of the two files.
 const FILE_BYTES: u64 = 32 << 20;

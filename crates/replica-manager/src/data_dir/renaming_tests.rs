@@ -26,7 +26,7 @@ fn image(names: [&str; 2]) -> Image {
 }
 
 fn start(fs: &MemoryFs, root: &Path) -> DataDirs {
-    let dir = DataDir::open_on(fs.clone(), root, &[], 64).unwrap();
+    let dir = DataDir::open_on(Arc::new(fs.clone()), root, &[], 64).unwrap();
     dir.storage.keep_summaries();
     DataDirs::new(dir, false, Vec::new(), Vec::new())
 }

@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering;
 
 use milena_config::TopicConfig;
 use milena_log::recovery::{Owner, Refusal, Step};
-use milena_log::{Error, Reason, TopicId};
+use milena_log::{Error, Reason, TopicId, fs};
 use milena_metadata::tier::TierPointer;
 use milena_replica::{RecoveredLog, keep_tier};
 use milena_server_common::clock;
@@ -39,7 +39,7 @@ impl DataDir {
             return Ok(opened);
         }
         let path = self.root.partition_path(topic, index);
-        if path.exists() {
+        if fs::exists(&path) {
             refuse_other_case(&path)?;
             // Includes the directory of a deleted partition that could not be renamed.
             self.set_aside(topic, index)?;
@@ -126,8 +126,8 @@ pub(super) fn refuse_other_case(path: &Path) -> Result<(), Error> {
     let failed = |source| Error::Io { action: "create", path: path.to_owned(), offset: None, source };
     let (Some(parent), Some(wanted)) = (path.parent(), path.file_name()) else { return Ok(()) };
     let mut other = None;
-    for entry in std::fs::read_dir(parent).map_err(failed)? {
-        match entry.map_err(failed)?.file_name() {
+    for entry in fs::of_host().list(parent).map_err(failed)? {
+        match std::ffi::OsString::from(entry.name) {
             name if name == wanted => return Ok(()),
             name if name.eq_ignore_ascii_case(wanted) => other = Some(name),
             _ => {}

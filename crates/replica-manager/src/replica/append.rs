@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::Instant;
 
 use bytes::Bytes;
+use milena_host::Instant;
 use milena_partition::{Guard, Marker, MarkerAddress, Replication};
 use milena_records::{BatchHeader, Prefixes};
 use milena_replica::{Acks, Appended, MarkerRefusal, Now, ProduceRefusal, ValidBatch};
@@ -129,7 +129,7 @@ impl Replica {
             open.acks.push(appended, producer);
             open.settle_acks();
         });
-        match tokio::time::timeout_at(deadline.into(), result).await {
+        match tokio::time::timeout_at(deadline, result).await {
             Ok(Ok(code)) => code,
             // The partition was closed.
             Ok(Err(_)) => ErrorCode::NotLeaderOrFollower,

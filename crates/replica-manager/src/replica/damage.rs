@@ -2,9 +2,9 @@
 //! whole.
 
 use std::ops::Range;
-use std::sync::LazyLock;
 use std::sync::atomic::Ordering;
 
+use milena_host::NodeLocal;
 use milena_log::{EpochEnd, Error, SegmentCheck};
 use milena_records::{LeaderEpoch, Offset};
 use tokio::sync::watch;
@@ -13,7 +13,7 @@ use tracing::error;
 use super::{Replica, State, now};
 
 /// Changes when a replica of this process gets its first suspected segment.
-pub(crate) static SUSPECTED: LazyLock<watch::Sender<()>> = LazyLock::new(watch::Sender::default);
+pub(crate) static SUSPECTED: NodeLocal<watch::Sender<()>> = NodeLocal::new(watch::Sender::default);
 
 impl Replica {
     /// Makes the log fail if its active segment is no longer on disk and cannot be repaired. Returns whether it did.

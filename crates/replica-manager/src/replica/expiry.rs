@@ -1,8 +1,9 @@
 //! The bytes of a replica that its retention keeps, record by record. Budgets count these.
 
 use std::sync::atomic::Ordering;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
+use milena_host::Instant;
 use milena_log::{Error, RecordTime, TimeSearch};
 use milena_records::Offset;
 use milena_server_common::clock;

@@ -286,7 +286,7 @@ impl Replica {
     /// The existing files with records that were set aside.
     pub fn files_aside(&self) -> Vec<PathBuf> {
         let files = self.files_aside.lock().unwrap().clone();
-        files.into_iter().filter(|it| it.try_exists().unwrap_or(true)).collect()
+        files.into_iter().filter(|it| milena_log::fs::try_exists(it).unwrap_or(true)).collect()
     }
 
     fn publish_files_aside(&self, state: &State) {

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, Weak};
-use std::time::Instant;
 
 use bytes::Bytes;
+use milena_host::Instant;
 use milena_replica::{Acks, Appended, ProduceRefusal, ValidBatch};
 use milena_reports::merge::{ClientRole, HeldPartition, NamesakeClient};
 use milena_server_common::view::View;

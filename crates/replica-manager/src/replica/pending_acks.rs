@@ -3,8 +3,8 @@
 use std::future::ready;
 use std::pin::pin;
 use std::sync::Arc;
-use std::time::Instant;
 
+use milena_host::Instant;
 use milena_replica::Appended;
 use milena_wire::ErrorCode;
 use tokio::task::unconstrained;

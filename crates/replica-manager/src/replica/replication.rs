@@ -1,9 +1,9 @@
 //! What the replication streams and the ISR task call on a replica, as leader and as follower.
 
-use std::sync::LazyLock;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
+use milena_host::NodeLocal;
 use milena_partition::{EpochEnd, IsrAnswer, IsrChange, IsrLimits};
 use milena_records::LeaderEpoch;
 use milena_replica::{FollowStep, Follower, Outcome, Position, PositionResult, Response};
@@ -13,7 +13,7 @@ use super::append::will_roll;
 use super::{Replica, now};
 
 /// Changes whenever a follower of this process refuses to truncate its log.
-pub(crate) static REFUSED: LazyLock<watch::Sender<()>> = LazyLock::new(watch::Sender::default);
+pub(crate) static REFUSED: NodeLocal<watch::Sender<()>> = NodeLocal::new(watch::Sender::default);
 
 impl Replica {
     /// As [`Replica::end`], if this follower [refuses its leader](milena_replica::Replica::refuses_leader).

@@ -94,7 +94,7 @@ impl Replica {
             if removed.len() < Log::MOST_REMOVED {
                 break;
             }
-            self.slowly(|| std::thread::sleep(STEP_PAUSE));
+            self.slowly(|| milena_host::waiting::sleep(STEP_PAUSE));
         }
         all
     }

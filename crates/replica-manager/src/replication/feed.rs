@@ -5,9 +5,10 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use futures_util::stream::{BoxStream, StreamExt};
+use milena_host::Instant;
 use milena_metadata::BrokerId;
 use milena_peer::replica::Leader;
 use milena_peer::replica::message::{Batches, Key, PartitionBatches, Positions};
@@ -449,7 +450,7 @@ impl Drop for FollowerStream {
 
 pub(super) async fn until(due: Option<Instant>) {
     match due {
-        Some(due) => tokio::time::sleep_until(due.into()).await,
+        Some(due) => tokio::time::sleep_until(due).await,
         None => std::future::pending().await,
     }
 }

@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
@@ -13,6 +13,7 @@ use futures_util::{FutureExt, StreamExt};
 use milena_cluster::Committed;
 use milena_cluster::liveness::{Liveness, node};
 use milena_disk::SpaceLevel;
+use milena_host::Instant;
 use milena_metadata::BrokerId;
 use milena_peer::Identity;
 use milena_peer::replica::fetch;

@@ -8,10 +8,11 @@
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use milena_balance::UNSAMPLED_COPY_RATE;
 use milena_config::{BrokerConfig, TopicConfig};
+use milena_host::Instant;
 use milena_server_common::settings::Settings;
 
 /// Longest wait before the rate is read again: it may have been changed or removed.

@@ -1,11 +1,12 @@
 //! Tests with brokers that replicate one partition over real streams on loopback; the tests themselves elect leaders.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
 use milena_cluster::Committed;
 use milena_config::{BrokerConfig, Overrides, TopicConfig};
+use milena_host::Instant;
 use milena_metadata::{Broker, BrokerId, Command, Record, State};
 use milena_partition::{BrokerLife, IsrLimits, Leadership, Lives};
 use milena_peer::liveness::Lease;

@@ -3,9 +3,11 @@
 
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use milena_log::CleaningError;
+use milena_host::Instant;
+use milena_host::waiting::block_on;
+use milena_log::{CleaningError, fs};
 use milena_records::Offset;
 use milena_server_common::{clock, task};
 use tracing::{debug, warn};
@@ -30,7 +32,7 @@ struct Pass {
 
 impl Scrubber {
     pub(super) async fn verify_in_background(self: &Arc<Self>) {
-        let text = std::fs::read_to_string(self.progress_file()).unwrap_or_default();
+        let text = fs::read_to_string(&self.progress_file()).unwrap_or_default();
         let mut words = text.split_whitespace();
         let is_past = |time: &i64| (1..=clock::unix_ms()).contains(time);
         self.state().verified_ms = words.next().and_then(|it| it.parse().ok()).filter(is_past);
@@ -110,7 +112,7 @@ impl Scrubber {
 
     /// Blocks this thread, but not beyond the shutdown.
     pub(super) fn rest(&self, time: Duration) {
-        self.runtime.block_on(self.shutdown.run_until_cancelled(async { tokio::time::sleep(time).await }));
+        block_on(&self.runtime, self.shutdown.run_until_cancelled(async { tokio::time::sleep(time).await }));
     }
 
     /// Not synced: without the file, the next pass only begins earlier.
@@ -119,7 +121,7 @@ impl Scrubber {
             format!("{began_ms} {topic} {index} {offset}\n")
         });
         let text = format!("{}\n{}", self.state().verified_ms.unwrap_or(0), pass.unwrap_or_default());
-        if let Err(error) = std::fs::write(self.progress_file(), text) {
+        if let Err(error) = fs::write(&self.progress_file(), &text) {
             debug!(%error, "progress of the scrubber not written");
         }
     }

@@ -4,6 +4,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use milena_cluster::liveness::node;
+use milena_host::waiting::block_on;
 use milena_metadata::BrokerId;
 use milena_peer::replica::message::{ReadRequest, ReadResponse};
 use milena_records::Offset;
@@ -120,7 +121,7 @@ impl Scrubber {
         };
         let call = self.peers.as_ref().ok_or("this node has no peers")?.read_copy(node(id), request, TIMEOUT);
         let answer =
-            self.runtime.block_on(self.shutdown.run_until_cancelled(call)).ok_or("this broker stops")?;
+            block_on(&self.runtime, self.shutdown.run_until_cancelled(call)).ok_or("this broker stops")?;
         let answer = answer.map_err(|error| error.to_string())?;
         if answer.error.is_empty() { Ok(answer) } else { Err(answer.error) }
     }

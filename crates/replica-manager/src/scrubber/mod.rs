@@ -8,8 +8,9 @@ mod schedule;
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
+use milena_host::Instant;
 use milena_log::{CleaningError, Pace};
 use milena_metadata::BrokerId;
 use milena_peer::Peers;

@@ -4,8 +4,8 @@
 use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::sync::{Arc, Mutex, OnceLock};
-use std::time::Instant;
 
+use milena_host::Instant;
 use milena_server_common::log_levels::{LogLevels, REQUEST_LOG};
 use milena_wire::{ApiKey, ErrorCode, RequestHeader};
 

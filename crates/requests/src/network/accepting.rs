@@ -3,15 +3,17 @@
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
+use milena_host::Instant;
 use milena_listeners::handshake::{self, HandshakeError};
 use milena_listeners::sasl::ListenerSasl;
 use milena_listeners::tls::ListenerTls;
 use milena_security::{MappingRules, Mechanism, Principal};
 use milena_tls::Certificate;
+use milena_transport::ServerSocket;
 use milena_transport::{Accepted, Listener, Stream};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
@@ -90,7 +92,7 @@ impl Rejection {
 ///
 /// The future is boxed here, so that the path of requests is compiled with this crate and not with the one that awaits it.
 pub fn accept(
-    socket: std::net::TcpListener,
+    socket: ServerSocket,
     listener: Arc<ClientListener>,
     services: Arc<Services>,
     limits: Limits,
@@ -101,7 +103,7 @@ pub fn accept(
 }
 
 async fn accept_all(
-    socket: std::net::TcpListener,
+    socket: ServerSocket,
     listener: Arc<ClientListener>,
     services: Arc<Services>,
     limits: Limits,

@@ -164,7 +164,7 @@ impl<S: Fn(Bytes) -> Started, A: Fn(&AnsweredRequest)> Connection<S, A> {
             unsent: limits.answers.charge(),
             muted_until: None,
             link: Arc::default(),
-            clock: RequestClock::new(std::time::Instant::now()),
+            clock: RequestClock::new(Instant::now()),
             start,
             answered,
             limits,
@@ -196,7 +196,7 @@ impl<S: Fn(Bytes) -> Started, A: Fn(&AnsweredRequest)> Connection<S, A> {
                 break;
             }
             let (bytes, started) = (frame.len(), (self.start)(frame));
-            self.clock.started(api, bytes, matches!(started, Started::Done(_)), std::time::Instant::now());
+            self.clock.started(api, bytes, matches!(started, Started::Done(_)), Instant::now());
             match &started {
                 Started::Done(Outcome::Throttled(_, pause)) => self.mute(*pause),
                 Started::Done(_) => {}
@@ -217,7 +217,7 @@ impl<S: Fn(Bytes) -> Started, A: Fn(&AnsweredRequest)> Connection<S, A> {
                 // The client may be gone long before. If it is not, it connects again, and is still throttled.
                 () = tokio::time::sleep(self.limits.max_idle), if is_idle => return Err(End::Idle),
             }
-            self.clock.woke(true, std::time::Instant::now());
+            self.clock.woke(true, Instant::now());
             return Ok(());
         }
         let may_read = self.under_way.len() < IN_FLIGHT && !self.is_gated() && self.next.is_none();
@@ -240,7 +240,7 @@ impl<S: Fn(Bytes) -> Started, A: Fn(&AnsweredRequest)> Connection<S, A> {
                 () = idle_for(self.limits.max_idle, idle_timer) => return Err(End::Idle),
             },
         }
-        self.clock.woke(has_input, std::time::Instant::now());
+        self.clock.woke(has_input, Instant::now());
         Ok(())
     }
 
@@ -298,7 +298,7 @@ impl<S: Fn(Bytes) -> Started, A: Fn(&AnsweredRequest)> Connection<S, A> {
         write_all(&mut self.stream, slices.into(), *max_idle, answers, waits).await.map_err(End::Output)?;
         self.unsent.set(self.ready_bytes);
         if settled > 0 {
-            self.clock.sent(settled, std::time::Instant::now(), &self.answered);
+            self.clock.sent(settled, Instant::now(), &self.answered);
         }
         match refused {
             Some(why) => Err(End::Refused(why)),

@@ -12,9 +12,10 @@ pub mod users;
 
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex, MutexGuard};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use milena_config::BrokerConfig;
+use milena_host::Instant;
 use milena_quotas::{Entity, Held, Name, QuotaKind, Usage};
 use milena_security::Principal;
 use milena_server_common::meters::Counter;

@@ -3,10 +3,11 @@
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, RwLock};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use milena_config::BrokerConfig;
 use milena_config::budgets::{Budget, Budgets};
+use milena_host::Instant;
 use milena_metadata::names;
 use milena_replica_manager::partitions::Partitions;
 use milena_replica_manager::replica::expiry::Expiry;

@@ -3,15 +3,16 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Mutex;
 
+use milena_host::NodeLocal;
 use milena_reports::TimelineEvent;
 use tokio::sync::Notify;
 
 use super::changes::ERASURE;
 
-/// The backlog of this process, which also has only one log. It is never locked during I/O.
-pub(super) static BACKLOG: Mutex<Backlog> = Mutex::new(Backlog::new());
+/// The backlog of this node. It is never locked during I/O.
+pub(super) static BACKLOG: NodeLocal<Mutex<Backlog>> = NodeLocal::new(|| Mutex::new(Backlog::new()));
 /// Wakes the task that writes the backlog.
-pub(super) static NOTED: Notify = Notify::const_new();
+pub(super) static NOTED: NodeLocal<Notify> = NodeLocal::new(Notify::new);
 
 /// Most events of one origin in memory while the disk takes none; the oldest are dropped.
 pub(super) const MOST: usize = 1_000;

@@ -2,6 +2,7 @@
 //!
 //! They lie directly in the data directory, where earlier releases and Apache Kafka only look for folders. They are never
 //! flushed, and nothing depends on them: a line that cannot be read is skipped.
+#![allow(clippy::disallowed_methods, reason = "a simulated node keeps its events in memory")]
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, BufRead, BufReader, Read, Write};

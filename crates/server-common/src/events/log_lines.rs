@@ -3,8 +3,9 @@
 
 use std::fmt::Debug;
 use std::sync::Mutex;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
+use milena_host::Instant;
 use milena_reports::TimelineEvent;
 use tracing::field::{Field, Visit};
 use tracing::{Level, Metadata};

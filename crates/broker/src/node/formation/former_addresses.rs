@@ -2,7 +2,6 @@
 //! which may still run and would take the copy's nodes for their own.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs::File;
 use std::io;
 use std::path::Path;
 use std::time::Duration;
@@ -10,7 +9,7 @@ use std::time::Duration;
 use futures_util::future::select_ok;
 use milena_config::quorum::{Quorum, join_address, split_address};
 use milena_listeners::sockets::machine_name;
-use milena_log::fs::RealFs;
+use milena_log::fs::{self, Open};
 use milena_log::{read_summed, replace_summed};
 use milena_quorum::NodeId;
 use tokio::time::{Instant, sleep, timeout};
@@ -30,9 +29,9 @@ const MEMBER_TIMEOUT: Duration = Duration::from_millis(200);
 
 /// The addresses that earlier starts have noted.
 pub(crate) fn read(dir: &Path) -> io::Result<BTreeSet<String>> {
-    let text = match dir.join(MARK).try_exists()? && !dir.join(FILE).try_exists()? {
+    let text = match fs::try_exists(&dir.join(MARK))? && !fs::try_exists(&dir.join(FILE))? {
         true => Err("it does not exist".to_owned()),
-        false => read_summed(&RealFs, &dir.join(FILE)).map_err(|error| error.to_string()),
+        false => read_summed(&*fs::of_host(), &dir.join(FILE)).map_err(|error| error.to_string()),
     };
     let text = text.map_err(|error| {
         io::Error::other(format!(
@@ -45,7 +44,7 @@ pub(crate) fn read(dir: &Path) -> io::Result<BTreeSet<String>> {
 
 fn write(dir: &Path, former: &BTreeSet<String>) -> io::Result<()> {
     let lines: String = former.iter().flat_map(|it| [it, "\n"]).collect();
-    replace_summed(&RealFs, &dir.join(FILE), &lines).map_err(io::Error::other)
+    replace_summed(&*fs::of_host(), &dir.join(FILE), &lines).map_err(io::Error::other)
 }
 
 /// The former addresses that a running node knows. A node `needs_answer` if it is new or has lost its file: it cannot
@@ -111,8 +110,8 @@ pub(crate) fn find(
     if is_lost || (former.len() > known && !is_single) {
         write(dir, &former)?;
     }
-    if !former.is_empty() && !is_single && !dir.join(MARK).exists() {
-        File::create(dir.join(MARK))?.sync_all()?;
+    if !former.is_empty() && !is_single && !fs::exists(&dir.join(MARK)) {
+        fs::of_host().open(&dir.join(MARK), Open::Truncate)?.sync()?;
     }
     // The cluster may have moved back.
     former.retain(|it| !names(configured, it));

@@ -2,12 +2,13 @@
 
 use std::collections::BTreeSet;
 use std::sync::{Mutex, OnceLock};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
 use milena_cluster::{Committed, answer_of, members, raft_status, releases};
 use milena_coordinators::groups::{CoordinationState, is_import};
 use milena_group::ShareQuorum;
+use milena_host::Instant;
 use milena_metadata::{BrokerId, Command};
 use milena_peer::message::change_members_request::Change;
 use milena_peer::message::{

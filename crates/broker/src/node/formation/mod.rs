@@ -24,6 +24,7 @@ use milena_cluster::releases;
 use milena_config::BrokerConfig;
 use milena_levels::Level;
 use milena_log::MetaProperties;
+use milena_log::fs;
 use milena_monitoring::http::progress::Progress;
 use milena_peer::message::{HelloRequest, Peer, Stage};
 use milena_quorum::{Founding, StoredLog};
@@ -116,13 +117,13 @@ pub(crate) async fn with_peers(
         let membership = settled(meta, Vec::new(), peering);
         duplicate_node::check(config, &peering.join_service).await?;
         let emptied = data_dir.root().join(StoredLog::EMPTIED);
-        if emptied.exists() {
+        if fs::exists(&emptied) {
             if config.quorum().names_others(config.node_id()) {
                 let me = new_node(config, Some(membership.meta.cluster_id.clone()), peering);
-                let former = std::fs::read_to_string(&emptied).ok().and_then(|it| it.parse().ok());
+                let former = fs::read_to_string(&emptied).ok().and_then(|it| it.parse().ok());
                 ask_until_decided(&me, Start::Emptied(former), config, peering, progress).await?;
             }
-            if let Err(error) = std::fs::remove_file(&emptied) {
+            if let Err(error) = fs::of_host().remove_file(&emptied) {
                 warn!(%error, file = %emptied.display(), "not removed; the next start waits for a leader again");
             }
         }

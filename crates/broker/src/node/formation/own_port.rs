@@ -2,13 +2,14 @@
 //! which is also the controller's port in Kafka's own configuration files.
 
 use std::io;
-use std::net::{IpAddr, TcpListener, UdpSocket};
+use std::net::{IpAddr, UdpSocket};
 use std::time::Duration;
 
 use milena_config::BrokerConfig;
 use milena_config::listeners::is_any;
 use milena_config::quorum::split_address;
 use milena_listeners::sockets::{self, ListenError};
+use milena_transport::ServerSocket;
 use tracing::info;
 
 /// Longest wait for the name resolution of a controller.
@@ -20,7 +21,7 @@ pub(super) async fn open(
     config: &BrokerConfig,
     host: &str,
     port: u16,
-) -> Result<(Vec<TcpListener>, u16), ListenError> {
+) -> Result<(Vec<ServerSocket>, u16), ListenError> {
     let open = |port| sockets::open_for_peers(host, port, sockets::wildcard(config, port));
     if config.roles().controller {
         return open(port);
@@ -85,7 +86,7 @@ mod tests {
     /// 9093 is the usual port for TLS.
     #[tokio::test]
     async fn broker_leaves_the_default_port_to_its_listener_for_clients() {
-        let port = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
+        let port = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
         let config = config(&[
             ("process.roles", "broker"),
             ("node.id", "2"),
@@ -98,7 +99,7 @@ mod tests {
     /// As with Kafka's `broker.properties` and `controller.properties` on one machine.
     #[tokio::test]
     async fn broker_leaves_the_port_of_a_controller_on_this_machine_to_it() {
-        let taken = TcpListener::bind("127.0.0.1:0").unwrap();
+        let taken = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let port = taken.local_addr().unwrap().port();
         drop(taken);
         let here = format!("localhost:{port}");

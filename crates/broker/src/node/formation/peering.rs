@@ -16,6 +16,7 @@ use milena_peer::security::{Credentials, Mode};
 use milena_peer::{Addresses, Identity, PeerConfig, PeerSecurity, Peers, Routes, serve_on};
 use milena_quorum::{Inbound, NodeId};
 use milena_server_common::task;
+use milena_transport::ServerSocket;
 use milena_wire::Uuid;
 use tokio::runtime::Handle;
 use tokio::task::JoinHandle;
@@ -165,7 +166,7 @@ fn protection(config: &BrokerConfig, port: NodePort, credentials: Option<Credent
 
 /// The default address for other nodes: the configured host, the host by which clients of other brokers know this one,
 /// or the machine's name.
-fn own_address(host: &str, known_as: Option<&str>, sockets: &[std::net::TcpListener], port: u16) -> String {
+fn own_address(host: &str, known_as: Option<&str>, sockets: &[ServerSocket], port: u16) -> String {
     let is_any = |address: SocketAddr| address.ip().is_unspecified();
     let everywhere = sockets.iter().any(|socket| socket.local_addr().is_ok_and(is_any));
     match everywhere {

@@ -7,27 +7,29 @@ use std::path::Path;
 use milena_config::{BrokerConfig, Layer};
 use milena_import::tree::Pending;
 use milena_log::apache::{ApacheKafka, METADATA_LOG, partitions_in, topics_in};
-use milena_log::fs::RealFs;
+use milena_log::fs;
 use milena_log::{Error, MetaProperties};
 
 use super::{StartError, holds_log};
 
 /// Checks `dirs`, all directories of this node. Changes nothing in them.
 pub(super) fn check(config: &BrokerConfig, dirs: &[&Path]) -> Result<(), StartError> {
+    let fs = &*fs::of_host();
     for dir in dirs {
         // Though it may be one of several: the others are of the same cluster.
-        if let Err(error @ Error::LaterRelease { .. }) = MetaProperties::read(&RealFs, dir) {
+        if let Err(error @ Error::LaterRelease { .. }) = MetaProperties::read(fs, dir) {
             return Err(StartError::LaterRelease(error));
         }
-        let found = ApacheKafka::find(&RealFs, dir).map_err(StartError::data_dir(dir));
+        let found = ApacheKafka::find(fs, dir).map_err(StartError::data_dir(dir));
         // The directory may be one of several; opening it handles the error.
         if let Ok(Some(apache)) = found {
             let mut topics = BTreeSet::new();
             for dir in dirs {
-                topics.extend(topics_in(&RealFs, dir).unwrap_or_default());
+                topics.extend(topics_in(fs, dir).unwrap_or_default());
             }
             let (dir, found) = (dir.to_path_buf(), describe(&apache, topics.len()));
-            let has_migrated = dirs.iter().any(|dir| dir.join(METADATA_LOG).is_dir());
+            let has_migrated =
+                dirs.iter().any(|dir| fs.stat(&dir.join(METADATA_LOG)).is_ok_and(|it| it.is_dir));
             return Err(match apache.had_zookeeper && !has_migrated {
                 true => StartError::ZooKeeperEra { dir, apache: found },
                 false => StartError::ApacheKafka { dir, apache: found },
@@ -43,8 +45,8 @@ pub(super) fn check(config: &BrokerConfig, dirs: &[&Path]) -> Result<(), StartEr
         return Ok(());
     }
     for dir in dirs {
-        if partitions_in(&RealFs, dir).is_ok_and(|count| count > 0) {
-            let meta = MetaProperties::read(&RealFs, dir).map_err(StartError::data_dir(dir))?;
+        if partitions_in(fs, dir).is_ok_and(|count| count > 0) {
+            let meta = MetaProperties::read(fs, dir).map_err(StartError::data_dir(dir))?;
             return Err(StartError::partitions_without_metadata(dir, meta));
         }
     }

@@ -2,7 +2,7 @@
 
 use std::io::{self, IoSlice};
 
-use super::{Inode, MemoryFs, WriteAllowance};
+use super::{Inode, MemoryFs, WriteAllowance, put};
 use crate::fs::{File, Wait};
 
 #[derive(Debug)]
@@ -49,9 +49,9 @@ impl File for MemoryFile {
         };
         let start = position as usize;
         if !bytes.is_empty() {
-            data.resize(data.len().max(start + bytes.len()), 0);
-            data[start..start + bytes.len()].copy_from_slice(&bytes);
+            put(data, start, &bytes);
             *modified_ms = now;
+            state.note_change(self.inode, start..start + bytes.len());
         }
         if let Some(lost) = state.lost.get_mut(&self.inode) {
             lost.retain(|at| !(start..start + bytes.len()).contains(at));
@@ -79,6 +79,7 @@ impl File for MemoryFile {
         let mut state = MemoryFs::lock(&self.fs);
         state.change_whole()?;
         state.reserved.remove(&self.inode);
+        state.note_change(self.inode, len as usize..usize::MAX);
         let now = state.now_ms;
         if let Some(Inode::File { data, modified_ms, .. }) = state.inodes.get_mut(&self.inode) {
             data.resize(len as usize, 0);
@@ -88,6 +89,8 @@ impl File for MemoryFile {
     }
 
     fn sync(&self) -> io::Result<()> {
+        let delay = MemoryFs::lock(&self.fs).before_sync;
+        delay.inspect(|delay| delay());
         let mut state = MemoryFs::lock(&self.fs);
         let result = state.change_whole().and_then(|()| {
             state.sync(self.inode);

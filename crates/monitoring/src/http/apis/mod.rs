@@ -6,7 +6,6 @@
 mod gate;
 mod logins;
 
-use std::net::TcpListener;
 use std::sync::Arc;
 
 use futures_util::future::{BoxFuture, join_all};
@@ -17,7 +16,7 @@ use milena_listeners::sockets::{Bound, ListenError};
 use milena_listeners::tls::ListenerTls;
 use milena_requests::api::services::Services;
 use milena_security::MappingRules;
-use milena_transport::Listener;
+use milena_transport::{Listener, ServerSocket};
 use tracing::{info, warn};
 
 use super::{HttpHandshake, listen, tls_of};
@@ -32,7 +31,7 @@ pub struct ApiPort {
     pub api: HttpApi,
     address: String,
     /// Empty for a usual port.
-    sockets: Vec<TcpListener>,
+    sockets: Vec<ServerSocket>,
     tls: Option<Arc<ListenerTls>>,
     logins: Option<(SaslSettings, MappingRules)>,
     hosts: Vec<String>,
@@ -101,7 +100,7 @@ impl ApiPort {
         })
     }
 
-    async fn bind_when_allowed(&self, services: &Services) -> Vec<TcpListener> {
+    async fn bind_when_allowed(&self, services: &Services) -> Vec<ServerSocket> {
         let (name, committed) = (self.api.name(), &services.cluster.committed);
         let obstacle = || match () {
             () if !committed.image().registry().opens_ports => Some("the cluster was founded without it"),

@@ -1,7 +1,6 @@
 //! Metrics of client connections by listener and by software.
 
-use std::time::Instant;
-
+use milena_host::Instant;
 use milena_server_common::meters::Meters;
 
 use crate::http::exposition::{Kind, Page};

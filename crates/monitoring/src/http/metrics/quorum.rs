@@ -1,7 +1,6 @@
 //! Metrics of the metadata quorum (Kafka's RaftMetrics), and of the changes that this node asks it for.
 
-use std::time::Instant;
-
+use milena_host::Instant;
 use milena_quorum::GroupHandle;
 use milena_server_common::latencies::{RequestLatency, mean};
 use milena_server_common::recent::Rates;

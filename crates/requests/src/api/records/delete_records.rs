@@ -5,9 +5,10 @@
 //! power.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use milena_cluster::Cluster;
+use milena_host::Instant;
 use milena_metadata::Refusal;
 use milena_records::Offset;
 use milena_replica::DeleteRefusal;
@@ -56,7 +57,7 @@ pub(crate) async fn answer(
     .await;
     let (deleted_from, actor) = (Arc::clone(&partitions), context.actor());
     // On a blocking thread, since a file is written.
-    let work = tokio::task::spawn_blocking(move || {
+    let work = milena_host::thread::spawn_blocking(move || {
         let topics = request.topics.into_iter().map(|topic| {
             let results = topic.partitions.iter().map(|asked| one(&deleted_from, &actor, &topic.name, asked));
             DeleteRecordsTopicResult { partitions: results.collect(), name: topic.name.clone() }
@@ -102,7 +103,7 @@ async fn everywhere(replica: &Arc<Replica>, start: Offset, deadline: Instant) ->
             Some(low) if low >= start => return Ok(low),
             Some(_) => {}
         }
-        if tokio::time::timeout_at(deadline.into(), parked.woken()).await.is_err() {
+        if tokio::time::timeout_at(deadline, parked.woken()).await.is_err() {
             return Err(ErrorCode::RequestTimedOut);
         }
     }

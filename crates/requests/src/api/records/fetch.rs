@@ -16,8 +16,9 @@ pub mod sessions;
 mod set;
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
+use milena_host::Instant;
 use milena_quotas::QuotaKind;
 use milena_replica_manager::listings::ClientKey;
 use milena_replica_manager::namesakes::ClientRole;
@@ -258,11 +259,11 @@ impl Fetch {
             }
             if let pause_ms @ 1.. = (found.bytes / REREAD_BYTES_PER_MS).min(LONGEST_PAUSE_MS) {
                 let pause = Duration::from_millis(pause_ms as u64);
-                tokio::time::sleep_until(deadline.min(Instant::now() + pause).into()).await;
+                tokio::time::sleep_until(deadline.min(Instant::now() + pause)).await;
             }
             let changed = tokio::select! {
                 biased;
-                changed = tokio::time::timeout_at(deadline.into(), set.changed()) => changed,
+                changed = tokio::time::timeout_at(deadline, set.changed()) => changed,
                 () = memory.until_awaited() => return self.finish(),
             };
             is_last = changed.is_err() || Instant::now() >= deadline;

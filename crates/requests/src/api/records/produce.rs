@@ -9,13 +9,14 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::join_all;
 use milena_config::budgets::Budgets;
 use milena_coordinators::transactions::{Support, TxnVerifier};
 use milena_disk::SpaceLevel;
+use milena_host::Instant;
 use milena_metadata::BrokerId;
 use milena_partition::Guard;
 use milena_quotas::QuotaKind;

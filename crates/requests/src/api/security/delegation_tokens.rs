@@ -70,7 +70,7 @@ pub(crate) async fn create(
     let hmac = hmac(&secret, &id);
     let password = hmac.clone();
     let salts = [milena_random::bytes::<16>().to_vec(), milena_random::bytes::<16>().to_vec()];
-    let credentials = tokio::task::spawn_blocking(move || credentials(&password, salts));
+    let credentials = milena_host::thread::spawn_blocking(move || credentials(&password, salts));
     // A password of the owner's name says nothing about the groups of a provider's user.
     let may_have_groups = context.session.is_of_provider;
     let token = DelegationToken {

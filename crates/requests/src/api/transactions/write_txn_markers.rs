@@ -5,8 +5,9 @@
 //! Version 2 adds the level of `transaction.version` of the transaction (KIP-1228).
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
+use milena_host::Instant;
 use milena_partition::Marker;
 use milena_records::{ProducerEpoch, ProducerId, TransactionResult};
 use milena_replica::Appended;

@@ -11,9 +11,9 @@ mod requester;
 pub mod unserved_clients;
 
 use std::sync::Arc;
-use std::time::Instant;
 
 use bytes::Bytes;
+use milena_host::Instant;
 use milena_listeners::handshake::LOOKS_LIKE_TLS;
 use milena_quotas::QuotaKind;
 use milena_replica_manager::client_link::ClientLink;

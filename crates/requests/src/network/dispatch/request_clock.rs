@@ -1,8 +1,9 @@
 //! Takes the times of the requests of one connection. The end of one step is the start of the next, so that the clock is
 //! read once for each request, wait and write.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
+use milena_host::Instant;
 use milena_server_common::latencies::RequestTimes;
 use milena_wire::ApiKey;
 use smallvec::SmallVec;

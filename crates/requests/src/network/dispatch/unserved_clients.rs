@@ -1,9 +1,10 @@
 //! Limits the log lines about clients that cannot be served: a client retries forever, so the same problem is logged
 //! only from time to time.
 
+use milena_host::Instant;
 use std::collections::HashMap;
 use std::sync::Mutex;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// Time after which the same problem is logged again.
 const AGAIN_AFTER: Duration = Duration::from_secs(600);

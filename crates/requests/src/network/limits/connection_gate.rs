@@ -6,11 +6,9 @@
 //! which every client handles.
 
 use std::collections::BTreeMap;
-use std::net::TcpListener;
-use std::os::fd::{AsFd, OwnedFd};
 use std::sync::{Arc, Mutex};
 
-use milena_transport::{Accepted, Listener, end};
+use milena_transport::{Accepted, Ender, Listener, ServerSocket};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, warn};
@@ -26,8 +24,7 @@ pub struct ConnectionGate {
 #[derive(Default)]
 struct Tracked {
     next: u64,
-    /// A second descriptor of each socket.
-    sockets: BTreeMap<u64, OwnedFd>,
+    sockets: BTreeMap<u64, Ender>,
 }
 
 /// An admitted connection; dropped when it ends.
@@ -50,7 +47,7 @@ impl ConnectionGate {
             if *self.closed.borrow() {
                 return None;
             }
-            match connection.second_descriptor() {
+            match connection.ender() {
                 Ok(socket) => {
                     tracked.next += 1;
                     let next = tracked.next;
@@ -73,10 +70,7 @@ impl ConnectionGate {
         if !(is_news && close) {
             return 0;
         }
-        for socket in tracked.sockets.values() {
-            // Fails if the connection has ended in the meantime.
-            let _ = end(socket.as_fd());
-        }
+        tracked.sockets.values().for_each(Ender::end);
         tracked.sockets.len()
     }
 }
@@ -92,7 +86,7 @@ impl Drop for GatedConnection {
 /// Resets new connections while the gate is closed. Runs until `closing`, on a runtime whose threads do no disk work.
 pub async fn turn_away(
     connection_gate: Arc<ConnectionGate>,
-    socket: TcpListener,
+    socket: ServerSocket,
     closing: CancellationToken,
 ) {
     let socket = match Listener::new(socket) {
@@ -141,13 +135,13 @@ mod tests {
 
     #[tokio::test]
     async fn connection_to_a_closed_gate_is_reset() {
-        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         listener.set_nonblocking(true).unwrap();
         let address = listener.local_addr().unwrap();
         let connection_gate = Arc::new(ConnectionGate::new(true));
         connection_gate.close(true);
         let shutdown = CancellationToken::new();
-        let task = tokio::spawn(turn_away(Arc::clone(&connection_gate), listener, shutdown.clone()));
+        let task = tokio::spawn(turn_away(Arc::clone(&connection_gate), listener.into(), shutdown.clone()));
         let first_read = async { milena_transport::connect_to(address).await?.read(&mut [0]).await };
         assert_eq!(first_read.await.unwrap_err().kind(), std::io::ErrorKind::ConnectionReset);
         shutdown.cancel();

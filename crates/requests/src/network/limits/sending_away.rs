@@ -51,7 +51,7 @@ pub async fn send_away(
             && cluster.status().voters.iter().ne([&cluster.node_id()]);
         let health =
             BrokerHealth { has_lease: liveness.lease().holds(), disk_stalled, has_given_way, cut_off };
-        let connections = gate.close(availability.is_closed(health, Instant::now().into_std()));
+        let connections = gate.close(availability.is_closed(health, Instant::now()));
         if connections > 0 {
             info!(
                 connections,

@@ -6,25 +6,30 @@ use std::sync::mpsc::{Receiver, SendError, Sender, channel};
 use std::thread::{self, ThreadId};
 use std::time::Duration;
 
-use milena_server_common::task;
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
+
+use crate::critical;
+use crate::simulation::machine;
 
 type Job = Box<dyn FnOnce() + Send>;
 
 static THREADS: Threads = Threads { idle: Mutex::new(Vec::new()), keep_idle: Duration::from_secs(10) };
 
 /// Begins `work` at once. The callers bound how many jobs they have under way. A panic stops the node.
-pub(crate) fn spawn(name: &'static str, work: impl FnOnce() + Send + 'static) {
+pub fn spawn(name: &'static str, work: impl FnOnce() + Send + 'static) {
+    if let Some(machine) = machine() {
+        return machine.spawn(name, Box::new(work));
+    }
     let runtime = Handle::try_current().ok();
     THREADS.spawn(Box::new(move || {
         let _context = runtime.as_ref().map(Handle::enter);
-        task::critical_thread(name, work)();
+        critical::thread(name, work)();
     }));
 }
 
 /// As [`spawn`], with a result; `None` if the work was dropped.
-pub(crate) async fn run<T: Send + 'static>(
+pub async fn run<T: Send + 'static>(
     name: &'static str,
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Option<T> {

@@ -1,0 +1,149 @@
+//! A node with its supervisor: starts the product's [`Server`] as `milena serve` does, and again after each end.
+
+use std::rc::Rc;
+
+use milena_broker::Server;
+use milena_config::load::{Loaded, Sources};
+use milena_log::fs::MemoryFs;
+use rand::RngExt;
+use tokio::runtime::Handle;
+use tokio::sync::oneshot;
+use tokio_util::sync::CancellationToken;
+use tracing::warn;
+
+use crate::machine::{Machine, Process};
+use crate::network::{Network, address};
+use crate::plan::Plan;
+
+pub const CLIENT_PORT: u16 = 9092;
+const PEER_PORT: u16 = 9093;
+/// No real file can have this path, so what bypasses the simulated disk finds nothing and writes nothing.
+const DATA_DIR: &str = "/proc/milena/data";
+/// The end of the reason for which `milena serve` replaces its process by a new one.
+const ASKS_FOR_RESTART: &str = "start this node again";
+const RESTART_MS: u64 = 100;
+
+pub struct Node {
+    pub machine: Rc<Machine>,
+    settings: Vec<String>,
+    running: Option<Running>,
+    /// The supervisor starts no process before.
+    pub down_until_ms: u64,
+    pub paused_until_ms: u64,
+    /// Its disk has lost writes, so it may stop. The file system is mounted again before the next start.
+    pub has_failed_disk: bool,
+}
+
+struct Running {
+    process: Process,
+    stop: CancellationToken,
+    /// An error is why it has ended unasked.
+    end: oneshot::Receiver<Result<(), String>>,
+}
+
+impl Node {
+    pub fn new(plan: &Plan, id: usize) -> Self {
+        let voters = Vec::from_iter((1..=plan.voters).map(|it| format!("{it}@{}", address(it, PEER_PORT))));
+        let settings = vec![
+            format!("node.id={id}"),
+            format!("listeners=PLAINTEXT://{}", address(id, CLIENT_PORT)),
+            format!("milena.peer.listener={}", address(id, PEER_PORT)),
+            format!("controller.quorum.voters={}", voters.join(",")),
+        ];
+        let (machine, down_until_ms) = (Machine::new(plan.seed, id), plan.starts_ms[id - 1]);
+        machine.sync_ms.set(plan.sync_ms);
+        Self { machine, settings, running: None, down_until_ms, paused_until_ms: 0, has_failed_disk: false }
+    }
+
+    /// Gives the node its millisecond. An error is why it has stopped unasked.
+    pub fn turn(&mut self, network: &Network) -> Result<(), String> {
+        let now_ms = self.machine.now_ms.get();
+        if self.running.is_none() && now_ms >= self.down_until_ms {
+            self.start(network)?;
+        }
+        let Some(running) = self.running.as_mut().filter(|_| now_ms >= self.paused_until_ms) else {
+            return Ok(());
+        };
+        running.process.turn();
+        let end = running.end.try_recv();
+        if self.machine.disk.borrow().is_dead() {
+            self.lose_power(network);
+        } else if let Ok(end) = end {
+            self.kill(network);
+            self.down_until_ms = self.down_until_ms.max(now_ms + RESTART_MS);
+            match end {
+                Err(why) if self.has_failed_disk || why.ends_with(ASKS_FOR_RESTART) => {
+                    warn!(node = self.machine.number, why, "the supervisor starts the node again");
+                }
+                Err(why) => return Err(format!("node {} has stopped unasked: {why}", self.machine.number)),
+                Ok(()) => {}
+            }
+        }
+        Ok(())
+    }
+
+    pub fn ask_to_stop(&self) {
+        self.running.iter().for_each(|it| it.stop.cancel());
+    }
+
+    /// Whether it runs, and has not been asked to stop.
+    pub fn stays(&self) -> bool {
+        self.running.as_ref().is_some_and(|it| !it.stop.is_cancelled())
+    }
+
+    pub fn kill(&mut self, network: &Network) {
+        (self.running, self.paused_until_ms) = (None, 0);
+        network.end_process(self.machine.number);
+        self.machine.disk.borrow().restart();
+    }
+
+    pub fn lose_power(&mut self, network: &Network) {
+        warn!(node = self.machine.number, "the power is gone");
+        network.lose_power(self.machine.number);
+        self.kill(network);
+        let mut dice = self.machine.dice.borrow_mut();
+        let keeps_some = dice.random_bool(0.5);
+        let keep =
+            |_: &_, synced, written| if keeps_some { dice.random_range(synced..=written) } else { synced };
+        self.machine.disk.borrow().lose_power(keep);
+        self.machine.booted_ms.set(self.machine.now_ms.get());
+    }
+
+    pub fn wipe(&mut self, network: &Network) {
+        self.kill(network);
+        self.machine.disk.replace(MemoryFs::new());
+    }
+
+    fn start(&mut self, network: &Network) -> Result<(), String> {
+        if std::mem::take(&mut self.has_failed_disk) {
+            self.machine.disk.borrow().abort(|_, synced, _| synced);
+        }
+        let sources =
+            Sources { set: self.settings.clone(), data_dir: Some(DATA_DIR.to_owned()), ..Sources::default() };
+        let loaded = sources.load().map_err(|error| error.to_string())?;
+        let (stop, (ended, end)) = (CancellationToken::new(), oneshot::channel());
+        let serving = serve(loaded, stop.clone());
+        let process = Process::start(&self.machine, network, async { drop(ended.send(serving.await)) });
+        self.running = Some(Running { process, stop, end });
+        Ok(())
+    }
+}
+
+async fn serve(loaded: Loaded, stop: CancellationToken) -> Result<(), String> {
+    let Some(started) = stop.run_until_cancelled(Server::start(loaded, &Handle::current())).await else {
+        return Ok(());
+    };
+    let server = started.map_err(|error| error.to_string())?;
+    let granted = async {
+        stop.cancelled().await;
+        server.request_stop().await;
+    };
+    let end = tokio::select! {
+        () = granted => Ok(()),
+        why = server.failed() => Err(why),
+    };
+    if !end.as_ref().is_err_and(|why| why.ends_with(ASKS_FOR_RESTART)) {
+        server.stop().await;
+    }
+    end
+}
