@@ -88,7 +88,7 @@ check_suites() {
         done
         for file in crates/*/Cargo.toml; do
             name=${file#crates/} name=${name%/*}
-            [[ " bug-switches codegen sim ${suite_covers[*]}" == *" $name "* ]] || echo "no suite has 'covers $name' in its first line"
+            [[ " broker-sim bug-switches codegen sim ${suite_covers[*]}" == *" $name "* ]] || echo "no suite has 'covers $name' in its first line"
         done
     } | sort -u
     [ ! -s "$log" ]
