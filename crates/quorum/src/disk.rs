@@ -70,7 +70,6 @@ pub(crate) trait DiskFile: Send + Sync {
 }
 
 /// The files of the node's machine; operations that change them are recorded in `health` while they are in progress.
-#[derive(Clone)]
 pub(crate) struct HostDisk {
     fs: Arc<dyn FileSystem>,
     health: Arc<Health>,
@@ -81,8 +80,8 @@ impl HostDisk {
         Self { fs: fs::of_host(), health }
     }
 
-    fn file(&self, file: Arc<dyn File>, direct_path: Option<&Path>) -> Arc<dyn DiskFile> {
-        Arc::new(HostFile { disk: self.clone(), file, direct_path: direct_path.map(Path::to_owned) })
+    fn file(&self, file: Arc<dyn File>, is_direct: bool) -> Arc<dyn DiskFile> {
+        Arc::new(HostFile { file, is_direct, health: Arc::clone(&self.health) })
     }
 }
 
@@ -98,15 +97,15 @@ impl Disk for HostDisk {
     }
 
     fn create(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
-        Ok(self.file(self.health.until_room(Kind::Change, || self.fs.open(path, Open::Truncate))?, None))
+        Ok(self.file(self.health.until_room(Kind::Change, || self.fs.open(path, Open::Truncate))?, false))
     }
 
     fn open(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
-        Ok(self.file(self.fs.open(path, Open::Existing)?, None))
+        Ok(self.file(self.fs.open(path, Open::Existing)?, false))
     }
 
     fn open_direct(&self, path: &Path) -> Option<Arc<dyn DiskFile>> {
-        Some(self.file(self.fs.open_direct(path)?, Some(path)))
+        Some(self.file(self.fs.open_direct(path)?, true))
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
@@ -131,45 +130,46 @@ impl Disk for HostDisk {
 }
 
 struct HostFile {
-    disk: HostDisk,
     file: Arc<dyn File>,
-    /// Set if its writes go past the page cache. That writes a whole page or more for each flush, however short the new
+    /// Its writes go past the page cache, which writes a whole page or more for each flush, however short the new
     /// records are.
-    direct_path: Option<PathBuf>,
+    is_direct: bool,
+    health: Arc<Health>,
 }
 
 impl DiskFile for HostFile {
     fn write_at(&self, position: u64, bytes: &[u8]) -> io::Result<()> {
         let write = |bytes: &[u8]| fs::write_all_at(&*self.file, &mut [IoSlice::new(bytes)], position);
-        let Some(path) = &self.direct_path else {
-            return self.disk.health.until_room(Kind::Change, || write(bytes));
-        };
+        if !self.is_direct {
+            return self.health.until_room(Kind::Change, || write(bytes));
+        }
         let mut buffer = vec![0; bytes.len() + SECTOR];
         let start = buffer.as_ptr().addr().wrapping_neg() % SECTOR;
         let aligned = &mut buffer[start..start + bytes.len()];
         aligned.copy_from_slice(bytes);
         // A direct write waits for the device, as a sync does.
-        self.disk.health.until_room(Kind::Sync, || write(aligned))?;
+        self.health.until_room(Kind::Sync, || write(aligned))?;
         let [from, to] = [position, position + bytes.len() as u64].map(|at| at - at % READ_BACK);
-        if from < to {
-            self.disk.fs.read_ahead(path, from..to);
-        }
+        self.file.read_ahead(from..to);
         Ok(())
     }
 
     fn read_at(&self, position: u64, into: &mut [u8]) -> io::Result<usize> {
-        let mut bytes = Vec::new();
-        fs::read_up_to(&*self.file, &mut bytes, position, into.len())?;
-        into[..bytes.len()].copy_from_slice(&bytes);
-        Ok(bytes.len())
+        let mut done = 0;
+        while done < into.len()
+            && let len @ 1.. = self.file.read_into(&mut into[done..], position + done as u64)?
+        {
+            done += len;
+        }
+        Ok(done)
     }
 
     fn sync(&self) -> io::Result<()> {
-        self.disk.health.during(Kind::Sync, || self.file.sync())
+        self.health.during(Kind::Sync, || self.file.sync())
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
-        self.disk.health.during(Kind::Change, || self.file.set_len(len))
+        self.health.during(Kind::Change, || self.file.set_len(len))
     }
 
     fn len(&self) -> io::Result<u64> {

@@ -9,7 +9,7 @@ use futures_util::future::join_all;
 use milena_cluster::liveness::{Liveness, node};
 use milena_cluster::{Committed, raft_leadership};
 use milena_disk::{Health, SpaceLevel, Stillness};
-use milena_log::fs::{self, Open};
+use milena_log::fs;
 use milena_peer::liveness::disk_pause::{DiskPause, Facts, Verdict};
 use milena_peer::liveness::{DiskState, PeerState, Wants};
 use milena_quorum::{GroupHandle, NodeId};
@@ -99,9 +99,7 @@ impl ShortStalls {
         let flush = move || {
             let is_used = |health: &Health| health.failure().is_none() && health.level() != SpaceLevel::Full;
             data_dirs.all().iter().filter(|dir| is_used(&dir.health())).try_for_each(|dir| {
-                let (fs, path) = (fs::of_host(), dir.root().join("disk-probe.tmp"));
-                let file = fs.open(&path, Open::Truncate)?;
-                fs.remove_file(&path)?;
+                let file = fs::of_host().open_unnamed(dir.root())?;
                 file.write_at(&[io::IoSlice::new(&[0])], 0).and_then(|_| file.sync())
             })
         };

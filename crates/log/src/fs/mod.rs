@@ -39,8 +39,7 @@ pub fn exists(path: &Path) -> bool {
 
 /// As [`std::fs::read_to_string`], on [`of_host`].
 pub fn read_to_string(path: &Path) -> io::Result<String> {
-    let file = of_host().open(path, Open::Existing)?;
-    String::from_utf8(read_exact_at(&*file, 0, file.len()? as usize)?).map_err(io::Error::other)
+    String::from_utf8(of_host().read(path)?).map_err(io::Error::other)
 }
 
 /// As [`std::fs::write`], on [`of_host`]. Nothing is synced.
@@ -55,6 +54,23 @@ pub trait FileSystem: Debug + Send + Sync {
     /// Opens a file for writes past the page cache, where that is possible. See [`milena_disk::SECTOR`].
     fn open_direct(&self, _path: &Path) -> Option<Arc<dyn File>> {
         None
+    }
+
+    /// Creates a file in `dir` that has no name, and so ends with the process.
+    fn open_unnamed(&self, dir: &Path) -> io::Result<Arc<dyn File>> {
+        let path = dir.join("unnamed.tmp");
+        self.open(&path, Open::Truncate).and_then(|file| self.remove_file(&path).map(|()| file))
+    }
+
+    /// Reads a whole file, which need not be writable.
+    fn read(&self, path: &Path) -> io::Result<Vec<u8>> {
+        let file = self.open(path, Open::Existing)?;
+        read_exact_at(&*file, 0, file.len()? as usize)
+    }
+
+    /// Copies a file with its permissions. Nothing is synced.
+    fn copy(&self, from: &Path, to: &Path) -> io::Result<()> {
+        write_all_at(&*self.open(to, Open::Truncate)?, &mut [IoSlice::new(&self.read(from)?)], 0)
     }
 
     /// Up to `len` bytes of a file as the disk has them, past the page cache where that is possible. An error concerns
@@ -85,6 +101,10 @@ pub trait FileSystem: Debug + Send + Sync {
     }
     /// What is in a directory, in no order. Symbolic links are followed.
     fn list(&self, dir: &Path) -> io::Result<Vec<Entry>>;
+    /// As [`Self::list`], without a look at each entry: a data directory has thousands, and some lead to other disks.
+    fn names(&self, dir: &Path) -> io::Result<Vec<String>> {
+        Ok(self.list(dir)?.into_iter().map(|it| it.name).collect())
+    }
     /// Creates one directory; its parent exists.
     fn create_dir(&self, dir: &Path) -> io::Result<()>;
     /// Renames a file, replacing what had that name, or a directory to a free name.
@@ -132,6 +152,15 @@ pub trait File: Debug + Send + Sync {
         into.extend_from_slice(&part);
         Ok(part.len())
     }
+    /// As [`Self::read_at`], into a buffer that the caller uses again.
+    fn read_into(&self, into: &mut [u8], position: u64) -> io::Result<usize> {
+        let mut part = Vec::new();
+        let len = self.read_part(&mut part, position, into.len(), Wait::ForDisk)?;
+        into[..len].copy_from_slice(&part);
+        Ok(len)
+    }
+    /// Begins to bring these bytes into the page cache.
+    fn read_ahead(&self, _bytes: Range<u64>) {}
     /// Makes reads take from the disk only what they ask for.
     fn stop_reading_ahead(&self) {}
     /// Whether the byte at `position` can be read without waiting for the disk. True where that cannot be known.

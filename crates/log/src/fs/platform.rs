@@ -96,8 +96,9 @@ mod linux {
 
     /// One call reads no more than the device's read-ahead, which is at least [`STEP`] as a rule.
     pub fn read_ahead(file: &File, bytes: Range<u64>) {
-        for position in bytes.step_by(STEP) {
-            let _ = fadvise(file, position, NonZeroU64::new(STEP as u64), Advice::WillNeed);
+        for position in bytes.clone().step_by(STEP) {
+            let len = NonZeroU64::new((bytes.end - position).min(STEP as u64));
+            let _ = fadvise(file, position, len, Advice::WillNeed);
         }
     }
 

@@ -36,6 +36,18 @@ impl FileSystem for RealFs {
         Some(Arc::new(milena_disk::open_direct(path)?))
     }
 
+    fn open_unnamed(&self, dir: &Path) -> io::Result<Arc<dyn File>> {
+        Ok(Arc::new(tempfile::tempfile_in(dir)?))
+    }
+
+    fn read(&self, path: &Path) -> io::Result<Vec<u8>> {
+        std::fs::read(path)
+    }
+
+    fn copy(&self, from: &Path, to: &Path) -> io::Result<()> {
+        std::fs::copy(from, to).map(drop)
+    }
+
     fn read_uncached(&self, path: &Path, position: u64, len: usize) -> io::Result<Vec<u8>> {
         match platform::read_direct(path, position, len) {
             // Not every file system can.
@@ -104,6 +116,11 @@ impl FileSystem for RealFs {
             }
         }
         Ok(entries)
+    }
+
+    fn names(&self, dir: &Path) -> io::Result<Vec<String>> {
+        let names = std::fs::read_dir(dir)?.map(|entry| Ok(entry?.file_name().into_string().ok()));
+        names.filter_map(Result::transpose).collect()
     }
 
     fn create_dir(&self, dir: &Path) -> io::Result<()> {
@@ -232,6 +249,14 @@ impl File for std::fs::File {
         platform::read_part(self, into, position, len, wait)
     }
 
+    fn read_into(&self, into: &mut [u8], position: u64) -> io::Result<usize> {
+        Ok(rustix::io::retry_on_intr(|| rustix::io::pread(self, &mut *into, position))?)
+    }
+
+    fn read_ahead(&self, bytes: Range<u64>) {
+        platform::read_ahead(self, bytes);
+    }
+
     fn stop_reading_ahead(&self) {
         platform::stop_reading_ahead(self);
     }
@@ -289,5 +314,27 @@ mod tests {
         std::os::unix::fs::symlink("/nowhere", root.path().join("dangling")).unwrap();
         sync_tree(root.path()).unwrap();
         assert_eq!(sync_tree(&root.path().join("absent")).unwrap_err().kind(), io::ErrorKind::NotFound);
+    }
+
+    #[test]
+    fn copy_of_a_private_file_is_private() {
+        use std::os::unix::fs::PermissionsExt;
+        let root = tempfile::tempdir().unwrap();
+        let (from, to) = (root.path().join("from"), root.path().join("to"));
+        std::fs::write(&from, "credentials").unwrap();
+        std::fs::set_permissions(&from, std::fs::Permissions::from_mode(0o400)).unwrap();
+        RealFs.copy(&from, &to).unwrap();
+        assert_eq!(RealFs.read(&to).unwrap(), b"credentials");
+        assert_eq!(to.metadata().unwrap().mode() & 0o777, 0o400);
+    }
+
+    #[test]
+    fn names_are_listed_although_an_entry_cannot_be_followed() {
+        let root = tempfile::tempdir().unwrap();
+        let name = "00000000000000000000.log";
+        std::os::unix::fs::symlink("/nowhere", root.path().join(name)).unwrap();
+        let _unnamed = RealFs.open_unnamed(root.path()).unwrap();
+        assert!(RealFs.list(root.path()).is_err());
+        assert_eq!(RealFs.names(root.path()).unwrap(), [name]);
     }
 }

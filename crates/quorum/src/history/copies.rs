@@ -72,14 +72,16 @@ impl Before {
 
     /// The copies of these kinds with their times, the oldest first.
     fn list(kinds: &[Self], data_dir: &Path) -> io::Result<Vec<(i64, PathBuf)>> {
-        let copy = |entry: &fs::Entry| {
+        let fs = fs::of_host();
+        let copy = |name: String| {
             let (made_ms, group) =
-                kinds.iter().find_map(|it| entry.name.strip_prefix(it.prefix()))?.split_once('.')?;
+                kinds.iter().find_map(|it| name.strip_prefix(it.prefix()))?.split_once('.')?;
+            let path = data_dir.join(&name);
             // A topic may have such a name, but the folders of its partitions have a hyphen.
-            (!group.contains('-') && entry.stat.is_dir)
-                .then_some((made_ms.parse().ok()?, data_dir.join(&entry.name)))
+            (!group.contains('-') && fs.link_target(&path).is_none() && fs.stat(&path).ok()?.is_dir)
+                .then_some((made_ms.parse().ok()?, path))
         };
-        let mut copies: Vec<_> = fs::of_host().list(data_dir)?.iter().filter_map(copy).collect();
+        let mut copies: Vec<_> = fs.names(data_dir)?.into_iter().filter_map(copy).collect();
         copies.sort();
         Ok(copies)
     }

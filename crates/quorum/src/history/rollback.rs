@@ -84,7 +84,9 @@ fn keep_aside(disk: &dyn Disk, data_dir: &Path, raft_dir: &Path, kept: &Path) ->
         disk.create_dir(&unfinished)?;
         for from in disk.list(raft_dir)?.iter().filter(|it| it.extension().is_none_or(|it| it != MARKER)) {
             let to = unfinished.join(from.file_name().expect("it is a file"));
-            disk.again_with_room(&mut || copy_file(disk, from, &to))?;
+            disk.again_with_room(&mut || {
+                fs::of_host().copy(from, &to).and_then(|()| disk.open(&to)?.sync())
+            })?;
         }
         disk.sync_dir(&unfinished)?;
         disk.rename(&unfinished, &copy)?;
@@ -92,15 +94,6 @@ fn keep_aside(disk: &dyn Disk, data_dir: &Path, raft_dir: &Path, kept: &Path) ->
     unless_absent(fs::of_host().rename(&data_dir.join("state"), &kept.join("state")))?;
     disk.sync_dir(kept)?;
     disk.sync_dir(data_dir).map(|()| KeptAside(()))
-}
-
-fn copy_file(disk: &dyn Disk, from: &Path, to: &Path) -> io::Result<()> {
-    let (from, to, mut piece) = (disk.open(from)?, disk.create(to)?, vec![0; 1 << 20]);
-    for position in (0..from.len()?).step_by(piece.len()) {
-        let len = from.read_at(position, &mut piece)?;
-        to.write_at(position, &piece[..len])?;
-    }
-    to.sync()
 }
 
 fn marker(raft_dir: &Path, group: GroupId) -> PathBuf {

@@ -126,8 +126,8 @@ pub(super) fn refuse_other_case(path: &Path) -> Result<(), Error> {
     let failed = |source| Error::Io { action: "create", path: path.to_owned(), offset: None, source };
     let (Some(parent), Some(wanted)) = (path.parent(), path.file_name()) else { return Ok(()) };
     let mut other = None;
-    for entry in fs::of_host().list(parent).map_err(failed)? {
-        match std::ffi::OsString::from(entry.name) {
+    for name in fs::of_host().names(parent).map_err(failed)? {
+        match std::ffi::OsString::from(name) {
             name if name == wanted => return Ok(()),
             name if name.eq_ignore_ascii_case(wanted) => other = Some(name),
             _ => {}

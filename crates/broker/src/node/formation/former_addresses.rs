@@ -112,6 +112,7 @@ pub(crate) fn find(
     }
     if !former.is_empty() && !is_single && !fs::exists(&dir.join(MARK)) {
         fs::of_host().open(&dir.join(MARK), Open::Truncate)?.sync()?;
+        fs::of_host().sync_dir(dir)?;
     }
     // The cluster may have moved back.
     former.retain(|it| !names(configured, it));
