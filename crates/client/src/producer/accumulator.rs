@@ -199,14 +199,14 @@ impl Accumulator {
 
     /// A batch was acknowledged, or has failed permanently.
     pub(crate) fn batch_done(&mut self, topic: &str, partition: i32, batch: &Batch) {
-        self.lane(topic, partition).in_flight -= 1;
+        self.lane(topic, partition).in_flight.retain(|it| *it != batch.number);
         self.incomplete.remove(&batch.number);
     }
 
     /// A batch has failed, and is sent again at `not_before`.
     pub(crate) fn batch_failed(&mut self, topic: &str, partition: i32, batch: Batch, not_before: Instant) {
         let lane = self.lane(topic, partition);
-        lane.in_flight -= 1;
+        lane.in_flight.retain(|it| *it != batch.number);
         lane.failed.insert(batch.number, batch);
         lane.not_before = Some(not_before);
     }
@@ -214,7 +214,7 @@ impl Accumulator {
     /// Whether a batch of the partition that was sent before `batch` is still to be settled.
     pub(crate) fn has_earlier(&mut self, topic: &str, partition: i32, batch: &Batch) -> bool {
         let lane = self.lane(topic, partition);
-        lane.in_flight > 1 || lane.failed.first_key_value().is_some_and(|(number, _)| *number < batch.number)
+        lane.in_flight.iter().chain(lane.failed.keys()).any(|it| *it < batch.number)
     }
 
     /// Forgets a batch that was removed from its lane in another way.

@@ -147,6 +147,8 @@ fn failed_batches_go_first_and_alone_in_their_old_order() {
     };
     let (first, second, third) = (next().unwrap(), next().unwrap(), next().unwrap());
     let later = test.start + LINGER;
+    // Otherwise batches behind lost records would be sent again and again, each for the sake of the others.
+    assert!(!test.accumulator.has_earlier("t", 0, &first) && test.accumulator.has_earlier("t", 0, &second));
     test.accumulator.batch_failed("t", 0, second, test.start);
     test.accumulator.request_done(1);
     assert_eq!(test.sent(NOW).0, [], "two are still in flight");

@@ -17,7 +17,8 @@ pub(super) struct Lane {
     pub(super) open: Option<Batch>,
     pub(super) full: VecDeque<Batch>,
     pub(super) failed: BTreeMap<u64, Batch>,
-    pub(super) in_flight: usize,
+    /// The numbers of the batches.
+    pub(super) in_flight: Vec<u64>,
     pub(super) next_sequence: i32,
     pub(super) not_before: Option<Instant>,
 }
@@ -38,7 +39,7 @@ impl Lane {
 
     /// Moves the failed batches to the front once no batch is in flight.
     pub(super) fn retry(&mut self, now: Instant, round: &mut Round) {
-        if self.failed.is_empty() || self.in_flight > 0 {
+        if self.failed.is_empty() || !self.in_flight.is_empty() {
             return;
         }
         match self.not_before {
@@ -66,12 +67,12 @@ impl Lane {
     }
 
     pub(super) fn may_send(&self, max_in_flight: usize) -> bool {
-        !self.full.is_empty() && self.failed.is_empty() && self.in_flight < max_in_flight
+        !self.full.is_empty() && self.failed.is_empty() && self.in_flight.len() < max_in_flight
     }
 
     pub(super) fn take(&mut self, idempotent: bool) -> Batch {
         let mut batch = self.full.pop_front().expect("checked by the caller");
-        self.in_flight += 1;
+        self.in_flight.push(batch.number);
         if let (true, None, Content::Open(builder)) = (idempotent, batch.sequence, &batch.content) {
             batch.sequence = Some(self.next_sequence);
             // Sequence numbers wrap from 2^31-1 to 0.
