@@ -29,7 +29,7 @@ pub(crate) async fn maintain(
     // The core learns of a snapshot slightly later than the state writer, and before that it would neither purge below the
     // new snapshot nor begin another.
     let mut snapshots = raft.watch_snapshot_progress();
-    let mut purged_for = None;
+    let (mut purged_for, mut relieved_in) = (None, None);
     loop {
         let due = *snapshot_due.borrow_and_update();
         let crowded =
@@ -44,8 +44,11 @@ pub(crate) async fn maintain(
                 return;
             }
         }
-        // The purge in progress may be enough.
-        if (due || (crowded && !is_purging)) && raft.trigger().snapshot().await.is_err() {
+        // The purge in progress may be enough. It waits while entries are on their way to a member, and further
+        // snapshots do not help then.
+        let segment = Some(*segments.borrow_and_update());
+        let relieves = crowded && !is_purging && std::mem::replace(&mut relieved_in, segment) != segment;
+        if (due || relieves) && raft.trigger().snapshot().await.is_err() {
             return;
         }
         tokio::select! {
