@@ -1,6 +1,6 @@
 //! The state of the disk under a data directory, shared by all writers: stalls, free space and failures.
 //!
-//! Partition logs and the Raft log write through different traits, to the same device. Both tell a [`Health`] when
+//! Partition logs and the Raft log write to the same device. Both tell a [`Health`] when
 //! they begin and end an operation; a [`watch`] on a thread that never touches the disk concludes from that whether
 //! the device has stopped answering. What a broker does about it is not known here.
 #![cfg_attr(test, allow(clippy::disallowed_methods))]

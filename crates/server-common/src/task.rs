@@ -4,7 +4,7 @@ use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 
 pub use milena_host::critical::{ExitOnPanic, Task, task as critical, thread as critical_thread};
-pub use milena_host::thread::{cores, spawn_blocking_on};
+pub use milena_host::thread::cores;
 
 /// A [`critical`] task that drops `work` when `stop` is cancelled.
 pub fn critical_until(
@@ -26,7 +26,7 @@ pub async fn blocking_on<T: Send + 'static>(
     runtime: &Handle,
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Option<T> {
-    match spawn_blocking_on(runtime, work).await {
+    match milena_host::thread::spawn_blocking_on(runtime, work).await {
         Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
         done => done.ok(),
     }

@@ -355,7 +355,7 @@ pub(crate) fn check_raft_log(data_dir: &DataDir) -> Result<(), StartError> {
     let file = data_dir.root().join("raft");
     if data_dir.is_used()
         && !Pending::is_in(data_dir.root())
-        && fs::of_host().list(&file).is_ok_and(|all| !all.iter().any(|it| it.name.ends_with(".log")))
+        && fs::of_host().names(&file).is_ok_and(|all| !all.iter().any(|it| it.ends_with(".log")))
     {
         let damage = milena_quorum::Damage { file, position: 0, what: "its segments are missing".to_owned() };
         return Err(StartError::Quorum(damage.into()));

@@ -196,7 +196,7 @@ impl Balancer {
         act: impl FnOnce(&mut Rounds) -> T + Send + 'static,
     ) -> Option<T> {
         let rounds = Arc::clone(&self.rounds);
-        task::spawn_blocking_on(
+        milena_host::thread::spawn_blocking_on(
             &self.runtime,
             task::critical_thread("balancer", move || act(&mut rounds.lock().unwrap())),
         )

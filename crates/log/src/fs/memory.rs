@@ -4,6 +4,7 @@
 //! latter. Operations that change something are counted, so that a test can stop the world at each of
 //! them in turn.
 
+mod faults;
 mod file;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,37 +15,13 @@ use std::sync::mpsc::Receiver;
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use super::{Entry, File, FileSystem, Open, Stat, Volume};
+pub use faults::Fault;
 use file::MemoryFile;
-
-/// What a disk writes whole or not at all.
-const SECTOR: usize = 512;
 
 /// The file system; clones share it.
 #[derive(Clone, Debug, Default)]
 pub struct MemoryFs {
     state: Arc<Mutex<State>>,
-}
-
-/// What goes wrong at the chosen operation.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Fault {
-    /// The operation fails once with this kind and does nothing.
-    Error(io::ErrorKind),
-    /// Like `Error`, with an OS error number, because some have no `io::ErrorKind`.
-    System(i32),
-    /// A write stores this many bytes of its first piece, then it and every later operation fail, until
-    /// [`MemoryFs::restart`] or [`MemoryFs::lose_power`]: the process died in the middle of it.
-    Crash {
-        /// Bytes that still arrive.
-        after_bytes: usize,
-    },
-    /// Like `Error`, but a write stores this many bytes before it fails.
-    Torn {
-        /// How it fails.
-        kind: io::ErrorKind,
-        /// Bytes that still arrive.
-        after_bytes: usize,
-    },
 }
 
 #[derive(Debug, Default)]
@@ -62,6 +39,8 @@ struct State {
     mounts: u64,
     changes: u64,
     fault: Option<(u64, Fault)>,
+    has_failed: bool,
+    takes_direct_writes: bool,
     /// See [`MemoryFs::hold_sync`].
     held: Option<Receiver<()>>,
     dead: bool,
@@ -85,12 +64,6 @@ enum Inode {
     File { data: Vec<u8>, durable: Vec<u8>, modified_ms: i64 },
 }
 
-/// Bytes that an operation about to happen may still store, or its failure.
-enum WriteAllowance {
-    Go,
-    Partly(usize, io::Error),
-}
-
 impl MemoryFs {
     /// An empty file system with a root directory `/`.
     pub fn new() -> Self {
@@ -102,6 +75,28 @@ impl MemoryFs {
         state.durable_names.insert("/".into(), 0);
         drop(state);
         fs
+    }
+
+    /// Another file system with the same contents, synced or not.
+    pub fn duplicate(&self) -> Self {
+        let it = self.lock();
+        let state = State {
+            inodes: it.inodes.clone(),
+            names: it.names.clone(),
+            durable_names: it.durable_names.clone(),
+            lost: it.lost.clone(),
+            changed: it.changed.clone(),
+            next_inode: it.next_inode,
+            boot: it.boot,
+            mounts: it.mounts,
+            ..State::default()
+        };
+        Self { state: Arc::new(Mutex::new(state)) }
+    }
+
+    /// Says whether [`FileSystem::open_direct`] succeeds.
+    pub fn take_direct_writes(&self, takes_them: bool) {
+        self.lock().takes_direct_writes = takes_them;
     }
 
     /// Operations so far that changed a file or a directory.
@@ -124,12 +119,6 @@ impl MemoryFs {
         self.lock().evicted.clone()
     }
 
-    /// Lets `fault` happen at the `nth` change from now, counted from 0.
-    pub fn fail_at(&self, nth: u64, fault: Fault) {
-        let mut state = self.lock();
-        state.fault = Some((state.changes + nth, fault));
-    }
-
     /// Blocks the next sync of a file until the channel's sender is dropped. Its result is fixed before it blocks, so
     /// another sync of that file does not see the same failure, as on Linux.
     pub fn hold_sync(&self, until: Receiver<()>) {
@@ -144,82 +133,6 @@ impl MemoryFs {
     /// Sets the time that changed files get.
     pub fn set_time(&self, unix_ms: i64) {
         self.lock().now_ms = unix_ms;
-    }
-
-    /// Drops all unsynced writes as Linux does after an error of the device: reads still find them, but no sync stores
-    /// them. The next sync of each such file fails, and so does that of the volume.
-    pub fn fail_write_back(&self) {
-        let State { inodes, lost, unreported, .. } = &mut *self.lock();
-        for (id, inode) in inodes {
-            if let Inode::File { data, durable, .. } = inode
-                && data != durable
-            {
-                lost.entry(*id)
-                    .or_default()
-                    .extend((0..data.len()).filter(|at| data.get(*at) != durable.get(*at)));
-                unreported.extend([0, *id]);
-            }
-        }
-    }
-
-    /// Whether a crash has happened and nothing works any more.
-    pub fn is_dead(&self) -> bool {
-        self.lock().dead
-    }
-
-    /// The process is started again on the same machine: the kernel kept what was written.
-    pub fn restart(&self) {
-        let mut state = self.lock();
-        state.dead = false;
-        state.fault = None;
-        state.locked.clear();
-    }
-
-    /// The machine lost power and came back: only what was synced is there.
-    ///
-    /// Of the bytes written after the synced part of a file, `keep` says how many survived, given the path, the synced
-    /// length and the written length. Names survive if their directory was synced.
-    ///
-    /// A file that was only overwritten is torn by sectors. A changed one survives if `keep` allows its first byte.
-    pub fn lose_power(&self, keep: impl FnMut(&Path, usize, usize) -> usize) {
-        self.lock().boot += 1;
-        self.abort(keep);
-    }
-
-    /// Simulates a file system that aborts after a device error and is remounted without a reboot. The content is as
-    /// after [`MemoryFs::lose_power`].
-    pub fn abort(&self, mut keep: impl FnMut(&Path, usize, usize) -> usize) {
-        self.restart();
-        let mut state = self.lock();
-        let state = &mut *state;
-        state.mounts += 1;
-        for inode in Vec::from_iter(state.lost.keys().copied()) {
-            let stored = state.stored(inode);
-            if let Some(Inode::File { data, .. }) = state.inodes.get_mut(&inode) {
-                *data = stored;
-            }
-        }
-        (state.lost, state.unreported) = Default::default();
-        state.names = state.durable_names.clone();
-        for (path, inode) in &state.names {
-            if let Some(Inode::File { data, durable, .. }) = state.inodes.get_mut(inode) {
-                let (synced, written) = (durable.len(), data.len());
-                if written > synced && data[..synced] == durable[..] {
-                    data.truncate(keep(path, synced, written).clamp(synced, written));
-                } else if written == synced {
-                    let sectors =
-                        (0..).step_by(SECTOR).zip(data.chunks_mut(SECTOR).zip(durable.chunks(SECTOR)));
-                    for (at, (new, old)) in sectors {
-                        if new != old && keep(path, at, at + 1) <= at {
-                            new.copy_from_slice(old);
-                        }
-                    }
-                } else {
-                    data.clone_from(durable);
-                }
-                durable.clone_from(data);
-            }
-        }
     }
 
     /// Changes a byte of a file in place, as a failing disk does.
@@ -258,38 +171,6 @@ impl MemoryFs {
 }
 
 impl State {
-    fn alive(&self) -> io::Result<()> {
-        if self.dead { Err(io::Error::other("the process has crashed")) } else { Ok(()) }
-    }
-
-    /// Counts one change and says whether it happens.
-    fn change(&mut self) -> io::Result<WriteAllowance> {
-        self.alive()?;
-        let at = self.changes;
-        self.changes += 1;
-        let Some((_, fault)) = self.fault.filter(|(due, _)| *due == at) else {
-            return Ok(WriteAllowance::Go);
-        };
-        self.fault = None;
-        match fault {
-            Fault::Error(kind) => Err(kind.into()),
-            Fault::System(code) => Err(io::Error::from_raw_os_error(code)),
-            Fault::Torn { kind, after_bytes } => Ok(WriteAllowance::Partly(after_bytes, kind.into())),
-            Fault::Crash { after_bytes } => {
-                self.dead = true;
-                Ok(WriteAllowance::Partly(after_bytes, io::Error::other("the process crashes")))
-            }
-        }
-    }
-
-    /// A change that happens whole or not at all.
-    fn change_whole(&mut self) -> io::Result<()> {
-        match self.change()? {
-            WriteAllowance::Go => Ok(()),
-            WriteAllowance::Partly(_, error) => Err(error),
-        }
-    }
-
     /// What the disk has of a file after a sync.
     fn stored(&self, inode: u64) -> Vec<u8> {
         let Some(Inode::File { data, durable, .. }) = self.inodes.get(&inode) else { return Vec::new() };
@@ -352,6 +233,14 @@ impl State {
     }
 }
 
+/// The name `top`, and all below it.
+fn tree<'a>(
+    names: &'a BTreeMap<PathBuf, u64>,
+    top: &'a Path,
+) -> impl Iterator<Item = (&'a PathBuf, &'a u64)> {
+    names.range(top.to_owned()..).take_while(move |(path, _)| path.starts_with(top))
+}
+
 /// Writes at a position. A gap before it is filled with zeros.
 fn put(file: &mut Vec<u8>, position: usize, bytes: &[u8]) {
     file.resize(file.len().max(position), 0);
@@ -403,6 +292,10 @@ impl FileSystem for MemoryFs {
         Ok(Arc::new(MemoryFile { fs: self.clone(), inode }))
     }
 
+    fn open_direct(&self, path: &Path) -> Option<Arc<dyn File>> {
+        self.open(path, Open::Existing).ok().filter(|_| self.lock().takes_direct_writes)
+    }
+
     fn stat(&self, path: &Path) -> io::Result<Stat> {
         let state = self.lock();
         state.alive()?;
@@ -413,7 +306,7 @@ impl FileSystem for MemoryFs {
         let state = self.lock();
         state.alive()?;
         state.find(dir)?;
-        let in_dir = state.names.iter().filter(|(path, _)| path.parent() == Some(dir));
+        let in_dir = tree(&state.names, dir).filter(|(path, _)| path.parent() == Some(dir));
         Ok(in_dir
             .map(|(path, inode)| Entry {
                 name: path.file_name().expect("the root is in no directory").to_string_lossy().into_owned(),
@@ -437,7 +330,7 @@ impl FileSystem for MemoryFs {
         state.find(from)?;
         state.parent_exists(to)?;
         state.change_whole()?;
-        let moved: Vec<_> = state.names.keys().filter(|path| path.starts_with(from)).cloned().collect();
+        let moved: Vec<_> = tree(&state.names, from).map(|it| it.0.clone()).collect();
         for path in moved {
             let inode = state.names.remove(&path).expect("listed above");
             let rest = path.strip_prefix(from).expect("filtered above");
@@ -471,29 +364,27 @@ impl FileSystem for MemoryFs {
         state.find(dir)?;
         state.change_whole()?;
         let State { names, durable_names, .. } = &mut *state;
-        let here = |path: &Path| path.parent() == Some(dir);
+        let in_dir = |names: &BTreeMap<_, _>| {
+            let here = tree(names, dir).filter(|(path, _)| path.parent() == Some(dir));
+            BTreeMap::from_iter(here.map(|(path, inode)| (*inode, path.clone())))
+        };
+        let (mut now, before) = (in_dir(names), in_dir(durable_names));
         // A renamed or removed directory takes along what was durable below it.
-        let gone: Vec<_> = durable_names
-            .iter()
-            .filter(|(path, inode)| here(path) && names.get(*path) != Some(inode))
-            .collect();
-        let gone: Vec<(PathBuf, u64)> =
-            gone.into_iter().map(|(path, inode)| (path.clone(), *inode)).collect();
-        for (old, inode) in gone {
-            let below: Vec<_> = durable_names.keys().filter(|path| path.starts_with(&old)).cloned().collect();
-            let new =
-                names.iter().find(|(path, now)| **now == inode && here(path)).map(|(path, _)| path.clone());
-            for path in below {
+        for (inode, old) in before {
+            let new = now.get(&inode);
+            if new == Some(&old) {
+                now.remove(&inode);
+                continue;
+            }
+            for path in Vec::from_iter(tree(durable_names, &old).map(|it| it.0.clone())) {
                 let kept = durable_names.remove(&path).expect("listed above");
                 let rest = path.strip_prefix(&old).expect("filtered above");
-                if let Some(new) = new.as_ref().filter(|_| !rest.as_os_str().is_empty()) {
+                if let Some(new) = new.filter(|_| !rest.as_os_str().is_empty()) {
                     durable_names.insert(new.join(rest), kept);
                 }
             }
         }
-        for (path, inode) in names.iter().filter(|(path, _)| here(path)) {
-            durable_names.insert(path.clone(), *inode);
-        }
+        durable_names.extend(now.into_iter().map(|(inode, path)| (path, inode)));
         Ok(())
     }
 

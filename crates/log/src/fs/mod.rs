@@ -1,4 +1,4 @@
-//! The few file operations that the logs of partitions and of Raft need, as a trait, so that tests run on a file system that fails on demand.
+//! The file operations of all logs, as a trait, so that tests run on a file system that fails on demand.
 //!
 //! Nothing here knows about Kafka. Paths are absolute or relative to the process, as the owner gave them.
 

@@ -53,6 +53,23 @@ impl FileSystem for WatchedFs {
         Some(self.watch(self.inner.open_direct(path)?, path, true))
     }
 
+    fn open_unnamed(&self, dir: &Path) -> io::Result<Arc<dyn File>> {
+        Ok(self.watch(self.create(dir, || self.inner.open_unnamed(dir))?, dir, false))
+    }
+
+    fn read(&self, path: &Path) -> io::Result<Vec<u8>> {
+        let _operation = self.health.begin_read();
+        self.inner.read(path).inspect_err(|error| self.health.failed(error))
+    }
+
+    fn copy(&self, from: &Path, to: &Path) -> io::Result<()> {
+        self.create(to, || self.inner.copy(from, to))
+    }
+
+    fn names(&self, dir: &Path) -> io::Result<Vec<String>> {
+        self.inner.names(dir)
+    }
+
     fn read_uncached(&self, path: &Path, position: u64, len: usize) -> io::Result<Vec<u8>> {
         self.inner.read_uncached(path, position, len)
     }
@@ -177,6 +194,15 @@ impl File for WatchedFile {
             self.health.failed(error);
         }
         read
+    }
+
+    fn read_into(&self, into: &mut [u8], position: u64) -> io::Result<usize> {
+        let _operation = self.health.begin_read();
+        self.file.read_into(into, position).inspect_err(|error| self.health.failed(error))
+    }
+
+    fn read_ahead(&self, bytes: Range<u64>) {
+        self.file.read_ahead(bytes);
     }
 
     fn stop_reading_ahead(&self) {

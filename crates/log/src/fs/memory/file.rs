@@ -2,7 +2,8 @@
 
 use std::io::{self, IoSlice};
 
-use super::{Inode, MemoryFs, WriteAllowance, put};
+use super::faults::WriteAllowance;
+use super::{Inode, MemoryFs, put};
 use crate::fs::{File, Wait};
 
 #[derive(Debug)]
@@ -34,9 +35,8 @@ impl File for MemoryFile {
 
     fn write_at(&self, pieces: &[IoSlice<'_>], position: u64) -> io::Result<usize> {
         let mut state = MemoryFs::lock(&self.fs);
-        let allowance = state.change()?;
         let mut bytes = Vec::from_iter(pieces.iter().map(|piece| &**piece)).concat();
-        let error = match allowance {
+        let error = match state.change(bytes.len())? {
             WriteAllowance::Go => None,
             WriteAllowance::Partly(stored, error) => {
                 bytes.truncate(stored);
