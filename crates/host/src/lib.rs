@@ -10,6 +10,6 @@ pub mod sync_threads;
 pub mod thread;
 pub mod waiting;
 
-pub use simulation::{Host, Machine, NodeLocal, is_simulated, provided};
+pub use simulation::{Host, Machine, NodeLocal, is_simulated, provided, shortened};
 /// A simulated node has a runtime whose clock is paused.
 pub use tokio::time::Instant;

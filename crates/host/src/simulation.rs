@@ -16,6 +16,8 @@ thread_local! {
 pub trait Machine {
     fn wall_clock(&self) -> SystemTime;
     fn since_boot(&self) -> Duration;
+    /// A power of two: see [`shortened`].
+    fn divisor(&self) -> u64;
     /// Starts a thread.
     fn spawn(&self, name: &str, work: Box<dyn FnOnce() + Send>);
     /// Whether the caller is such a thread. Tasks must not wait.
@@ -55,6 +57,11 @@ impl Host {
 #[inline]
 pub fn is_simulated() -> bool {
     CURRENT.get().is_some()
+}
+
+/// A limit that a real node reaches only after long work. A simulated one gets a fraction of it.
+pub fn shortened(limit: u64) -> u64 {
+    CURRENT.get().map_or(limit, |it| limit / it.machine.divisor())
 }
 
 /// A part of the simulated machine; `None` on the real one.

@@ -3,6 +3,7 @@
 use crate::error::OpenError;
 use crate::network::Network;
 use milena_disk::Health;
+use milena_host::shortened;
 use milena_state_machine::NodeId;
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -72,10 +73,10 @@ impl NodeConfig {
             network: None,
             disk_health: Arc::default(),
             state_cache_bytes: 4 << 20,
-            segment_bytes: 8 << 20,
-            snapshot_bytes: 16 << 20,
-            snapshot_entries: 20_000,
-            keep_entries: 1_000,
+            segment_bytes: shortened(8 << 20),
+            snapshot_bytes: shortened(16 << 20),
+            snapshot_entries: shortened(20_000),
+            keep_entries: shortened(1_000),
         }
     }
 

@@ -1,179 +1,78 @@
-//! Starts elections, with time limits that follow the round trips between the voters.
+//! Starts all elections but those of a founding and a handover, with time limits that follow the round trips between the
+//! voters.
 //!
-//! openraft's limits are fixed at its start, and its leader takes no command if a round trip outlasts its lease. So its
-//! limits are long, and only the last resort. This module ends a leader's lease earlier, and runs the pre-vote.
+//! openraft's own timer is off, because its limits are fixed at its start. Its leader takes no command if a round trip
+//! outlasts its lease, so that lease is long. This module ends it earlier, and runs the pre-vote.
+
+mod timing;
+
+pub(crate) use timing::{LONGEST_LEASE_MS, Timing};
 
 use crate::answered::unless_ended;
-use crate::config::Timers;
-use crate::history::History;
 use crate::outbound::Outbound;
 use crate::runtime::Runtime;
-use crate::types::{LogId, Raft, Vote};
+use crate::types::{Raft, Types};
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
-use milena_bug_switches::{Bug, is_on};
 use milena_state_machine::NodeId;
 use openraft::async_runtime::WatchReceiver;
+use openraft::metrics::RaftServerMetrics;
+use openraft::raft::TransferLeaderRequest;
 use openraft::{AsyncRuntime, Instant as _, TokioInstant as Instant};
 use rand::RngExt;
-use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex};
+use std::collections::BTreeSet;
 use std::time::Duration;
-use tokio::sync::{oneshot, watch};
+use timing::Release;
 use tokio::time::sleep;
 
-/// openraft's lease, unless a longer one is configured.
-pub(crate) const LONGEST_LEASE_MS: u64 = 3_000;
-/// Round trips that each limit has on top of its configured time. Two heartbeats can be under way one after the other,
-/// and a lost packet costs two more.
-const ROUND_TRIPS: u32 = 4;
-/// With this round trip, the lease is openraft's.
-const LONGEST_ROUND_TRIP: Duration = Duration::from_millis(700);
-/// A longer round trip may have been a busy moment, and is measured again after [`MEASURED_FOR`].
-const NEAR: Duration = Duration::from_millis(10);
-const MEASURED_FOR: Duration = Duration::from_secs(3);
 /// How long a leader's entries may fail to reach a majority before it gives way.
 const UNCOMMITTED: Duration = Duration::from_secs(5);
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// What the elections of one group go by.
-pub(crate) struct Timing {
-    me: NodeId,
-    timers: Timers,
-    started: Instant,
-    voters: watch::Receiver<BTreeSet<NodeId>>,
-    /// The latest two round trips to each member, and when the second one ended.
-    round_trips: Mutex<BTreeMap<NodeId, ([Duration; 2], Instant)>>,
-    /// When the connection with a member's entries last failed.
-    failures: Mutex<BTreeMap<NodeId, Instant>>,
-    /// A leader that is dead or hands over. The time is that of the handover, after which its heartbeats do not count.
-    released: watch::Sender<Option<(Vote, Option<Instant>)>>,
-}
-
-/// The vote of this node.
+/// What a node has to do about elections.
 #[derive(Clone, Copy, PartialEq)]
-pub(crate) struct Standing {
-    pub vote: Vote,
-    pub last_log: Option<LogId>,
-    /// When the vote was cast, or last confirmed by its leader or by this leader's quorum.
-    since: Instant,
-    /// Whether it is for a leader that may still lead.
-    is_leased: bool,
+enum Duty {
+    Campaign,
+    Lead,
+    None,
 }
 
-impl Timing {
-    pub(crate) fn new(me: NodeId, timers: Timers, voters: watch::Receiver<BTreeSet<NodeId>>) -> Self {
-        let (round_trips, failures, released) = Default::default();
-        Self { me, timers, started: Instant::now(), voters, round_trips, failures, released }
-    }
-
-    pub(crate) fn measured(&self, node: NodeId, round_trip: Duration) {
-        let round_trip = if is_on(Bug::FixedTimeLimits) { Duration::ZERO } else { round_trip };
-        let (mut known, latest) = (self.round_trips.lock().unwrap(), round_trip.min(LONGEST_ROUND_TRIP));
-        let before = known.get(&node).map_or(latest, |([_, it], _)| *it);
-        known.insert(node, ([before, latest], Instant::now()));
-    }
-
-    /// The round trip to a member that does not answer must not delay the elections of the others.
-    pub(crate) fn forget(&self, node: NodeId) {
-        self.round_trips.lock().unwrap().remove(&node);
-    }
-
-    pub(crate) fn entries_failed(&self, node: NodeId) {
-        if !is_on(Bug::LeadWithoutCommits) {
-            self.failures.lock().unwrap().insert(node, Instant::now());
+impl Duty {
+    fn of(node: &RaftServerMetrics<Types>) -> Self {
+        // A removed voter may be the only one that can commit its removal.
+        let memberships = [&node.membership_config, &node.committed_membership_config];
+        let mut voters = memberships.into_iter().flat_map(|it| it.membership().get_joint_config()).flatten();
+        match node.state.is_leader() {
+            true if voters.any(|it| *it != node.id) => Self::Lead,
+            false if voters.any(|it| *it == node.id) => Self::Campaign,
+            _ => Self::None,
         }
-    }
-
-    pub(crate) fn release(&self, leader: Vote, hands_over: bool) {
-        self.released.send_replace(Some((leader, hands_over.then(Instant::now))));
-    }
-
-    /// The round trip to `node`. For this node itself it is that of the most distant voter, which a majority may need.
-    pub(crate) fn round_trip(&self, node: NodeId) -> Duration {
-        let (voters, known) = (self.voters.borrow(), self.round_trips.lock().unwrap());
-        let counts = |id: &NodeId| if node == self.me { voters.contains(id) } else { *id == node };
-        known.iter().filter(|(id, _)| counts(id)).map(|(_, ([a, b], _))| *a.min(b)).max().unwrap_or_default()
-    }
-
-    /// How long a confirmation by `node` counts, or that of this leader's quorum.
-    pub(crate) fn lease(&self, node: NodeId) -> Duration {
-        let longest = Duration::from_millis(self.timers.election_max_ms.max(LONGEST_LEASE_MS));
-        longest.min(Duration::from_millis(self.timers.election_max_ms) + self.round_trip(node) * ROUND_TRIPS)
-    }
-
-    /// `None` if the group has stopped.
-    pub(crate) async fn standing(&self, raft: &Raft) -> Option<Standing> {
-        // `with_raft_state` logs an error if its caller has left.
-        let (sender, read) = oneshot::channel();
-        let asked =
-            raft.external_request(|state| _ = sender.send((*state.vote_ref(), state.vote_last_modified())));
-        let (vote, modified) = unless_ended(raft, async { asked.await.ok().and(read.await.ok()) }).await??;
-        let (last_log, acked) = {
-            let metrics = raft.data_metrics();
-            let now = metrics.borrow_watched();
-            (now.last_log, now.last_quorum_acked.as_ref().map(|it| **it))
-        };
-        let released = self.released.borrow().filter(|(leader, _)| *leader == vote);
-        let confirmed = modified.max(acked).unwrap_or(self.started);
-        let since = released.and_then(|(_, at)| at).unwrap_or(confirmed);
-        Some(Standing { vote, last_log, since, is_leased: vote.committed && released.is_none() })
-    }
-
-    /// Whether this node refuses all candidates, for the sake of its leader.
-    pub(crate) fn is_bound(&self, own: &Standing) -> bool {
-        own.is_leased && own.since.elapsed() <= self.lease(own.vote.leader_id().voted_for)
-    }
-
-    /// The pause before an election or between two attempts. `share` is a random number below 1.
-    fn pause(&self, share: f64) -> Duration {
-        let [least, most] =
-            [self.timers.election_min_ms, self.timers.election_max_ms].map(Duration::from_millis);
-        // Candidates that begin within one round trip split the votes.
-        least + (most - least + self.majority_round_trip() * ROUND_TRIPS).mul_f64(share)
-    }
-
-    /// The round trip within which a majority answers.
-    fn majority_round_trip(&self) -> Duration {
-        let voters = self.voters.borrow().clone();
-        let mut others =
-            Vec::from_iter(voters.iter().filter(|it| **it != self.me).map(|it| self.round_trip(*it)));
-        others.sort();
-        // One of the nearer voters may be the leader that is gone.
-        others.get(voters.len() / 2).or(others.last()).copied().unwrap_or_default()
-    }
-
-    fn election_at(&self, own: &Standing, share: f64) -> Instant {
-        let voted_for = own.vote.leader_id().voted_for;
-        let first =
-            if own.is_leased { self.lease(voted_for) } else { self.round_trip(voted_for) * ROUND_TRIPS };
-        own.since + first + self.pause(share)
-    }
-
-    fn is_unmeasured(&self, node: NodeId) -> bool {
-        let known = self.round_trips.lock().unwrap().get(&node).copied();
-        known.is_none_or(|([_, latest], at)| latest > NEAR && at.elapsed() > MEASURED_FOR)
     }
 }
 
 /// Runs until the group stops.
 pub(crate) async fn run(raft: Raft, outbound: Outbound) {
-    let (history, mut voters, mut server) =
-        (&outbound.history, outbound.voters.clone(), raft.server_metrics());
-    while voters.wait_for(|it| it.len() > 1 && it.contains(&history.node)).await.is_ok() {
-        let leads = server.borrow_and_update().state.is_leader();
-        let work =
-            async { if leads { lead(&raft, history).await } else { campaign(&raft, &outbound).await } };
+    let (mut voters, mut server) = (outbound.voters.clone(), raft.server_metrics());
+    loop {
+        let duty = Duty::of(&server.borrow_and_update());
+        let work = async {
+            match duty {
+                Duty::Campaign => campaign(&raft, &outbound).await,
+                Duty::Lead => lead(&raft, &outbound).await,
+                Duty::None => std::future::pending().await,
+            }
+        };
         tokio::select! {
             biased;
             _ = work => return,
-            role = server.wait_until(|it| it.state.is_leader() != leads) => if role.is_err() { return },
-            _ = voters.changed() => {}
+            other = server.wait_until(|it| Duty::of(it) != duty) => if other.is_err() { return },
+            Ok(()) = voters.changed() => {}
         }
     }
 }
 
-/// Starts an election whenever one is due and a majority would vote for this node. Returns when the group has stopped.
+/// Starts an election whenever one is due and a majority would vote for this node. The successor of a dead leader does not
+/// ask first. Returns when the group has stopped.
 async fn campaign(raft: &Raft, outbound: &Outbound) -> Option<()> {
     let (history, timing) = (&outbound.history, &outbound.history.timing);
     let mut released = timing.released.subscribe();
@@ -185,9 +84,9 @@ async fn campaign(raft: &Raft, outbound: &Outbound) -> Option<()> {
         if before.replace(own) != Some(own) {
             (granted, share, next_round) = (BTreeSet::from([history.node]), draw(), Instant::now());
         }
-        let due = timing.election_at(&own, share);
+        let due = timing.election_at(&own, is_majority(raft, &BTreeSet::from([history.node])), share);
         let is_due = Instant::now() >= due;
-        if is_due && is_majority(raft, &granted) {
+        if is_due && (matches!(own.release, Some(Release::IsDead { .. })) || is_majority(raft, &granted)) {
             raft.trigger().elect(false).await.ok()?;
             (granted, next_round) = (BTreeSet::from([history.node]), Instant::now() + timing.pause(draw()));
         } else if Instant::now() >= next_round {
@@ -216,22 +115,27 @@ async fn campaign(raft: &Raft, outbound: &Outbound) -> Option<()> {
     }
 }
 
-/// Gives way if heartbeats reach a majority and entries do not. Returns when the group has stopped.
-async fn lead(raft: &Raft, history: &Arc<History>) -> Option<()> {
-    let (timing, mut stalled) = (&history.timing, None);
+/// Gives way if heartbeats reach a majority and entries do not, and ends a handover that has failed. Returns when the group has stopped.
+async fn lead(raft: &Raft, outbound: &Outbound) -> Option<()> {
+    let (history, timing, mut stalled) = (&outbound.history, &outbound.history.timing, None);
     loop {
         sleep(CHECK_INTERVAL).await;
         let own = timing.standing(raft).await?;
+        if own.release.is_some() {
+            // This is the only election that openraft lets a leader start, and only once its handover has timed out.
+            let to_itself = TransferLeaderRequest::new(own.vote, history.node, None);
+            let _ = unless_ended(raft, raft.handle_transfer_leader(to_itself)).await?;
+        }
         let committed = history.summary().committed.map(|it| it.index);
         stalled = stalled.filter(|(at, _)| *at == committed).or(Some((committed, Instant::now())));
         stalled = stalled.filter(|_| own.last_log.map(|it| it.index()) > committed && timing.is_bound(&own));
         let Some((_, since)) = stalled.filter(|(_, since)| since.elapsed() >= UNCOMMITTED) else { continue };
-        let (voters, failures) = (timing.voters.borrow().clone(), timing.failures.lock().unwrap().clone());
+        let (voters, failures) = (outbound.voters.borrow().clone(), timing.failures.lock().unwrap().clone());
         let (failed, served): (BTreeSet<_>, _) =
             voters.into_iter().partition(|it| failures.get(it) >= Some(&since));
         if let Some(successor) = failed.first().filter(|_| !is_majority(raft, &served)) {
             tracing::warn!(group = %history.group, event = "quorum", "the leader gives way: its entries do not reach a majority");
-            timing.release(own.vote, true);
+            timing.hands_over(own.vote);
             raft.trigger().transfer_leader(*successor).await.ok()?;
         }
     }

@@ -1,14 +1,17 @@
 //! A whole node on a disk that fails.
 
+use crate::disk::Disk;
 use crate::machine::{StateMachine, Unreadable};
 use crate::message::LogId;
-use crate::sim_disk::{Fault, SimDisk};
 use crate::state::StateStore;
+use crate::test_disk::{FULL, POWER_LOSS, after_power_loss, disk, failing, full_for, memory_with};
 use crate::wal::{Cut, Position, Wal};
 use crate::{GroupId, Node, NodeConfig, NodeId, ProposeError};
 use bytes::Bytes;
+use milena_log::fs::{Fault, MemoryFs};
 use milena_state_machine::Changes;
 use std::collections::BTreeSet;
+use std::io::ErrorKind;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -44,11 +47,11 @@ fn config(dir: &std::path::Path) -> NodeConfig {
 
 /// Proposes commands until the disk fails; returns the acknowledged ones and the error.
 async fn propose_until_failure(
-    disk: &SimDisk,
+    disk: Arc<Disk>,
     dir: &std::path::Path,
 ) -> (BTreeSet<Bytes>, Option<ProposeError>) {
     let mut acknowledged = BTreeSet::new();
-    let Ok(node) = Node::open_on(Arc::new(disk.clone()), config(dir)).await else {
+    let Ok(node) = Node::open_on(disk, config(dir)).await else {
         return (acknowledged, None);
     };
     let mut end = None;
@@ -75,28 +78,28 @@ async fn propose_until_failure(
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn disk_fault_stops_the_group_with_its_reason_and_loses_nothing_acknowledged() {
     for (fault, words) in [
-        (Fault::PowerLoss, "the power is gone"),
-        (Fault::Full, "no storage space"),
-        (Fault::FlushFails, "flush failed"),
+        (POWER_LOSS, "the process"),
+        (FULL, "no storage space"),
+        (Fault::WriteBack, "a write-back has failed"),
     ] {
         let mut reasons = 0;
         for at in (0..120).step_by(5) {
             let dir = tempfile::tempdir().unwrap();
-            let disk = SimDisk::default().with_fault(at, fault);
-            let (acknowledged, end) = propose_until_failure(&disk, dir.path()).await;
+            let fs = memory_with(&dir);
+            let (acknowledged, end) = propose_until_failure(failing(&fs, at, fault), dir.path()).await;
             if let Some(end) = end {
                 let ProposeError::Stopped { reason } = &end else { panic!("{end:?}") };
                 assert!(reason.contains(words), "{fault:?} at {at}: {reason}");
                 reasons += 1;
             }
             let mut luck = at;
-            let after = disk.after_power_loss(|| {
+            let after = after_power_loss(&fs, || {
                 luck = luck.wrapping_mul(6364136223846793005).wrapping_add(1442695040888963407);
                 luck >> 63 == 1
             });
             // sled is on a real disk, and would make up for what log and snapshot have lost.
             let _ = std::fs::remove_dir_all(dir.path().join("state"));
-            let node = Node::open_on(Arc::new(after), config(dir.path())).await.unwrap();
+            let node = Node::open_on(disk(&after), config(dir.path())).await.unwrap();
             let found = Words::default();
             node.start(GroupId::CLUSTER, found.clone()).await.unwrap();
             let found = found.0.lock().unwrap().clone();
@@ -111,11 +114,12 @@ async fn disk_fault_stops_the_group_with_its_reason_and_loses_nothing_acknowledg
 async fn disk_that_is_full_for_a_while_ends_nothing_and_loses_nothing() {
     for at in (0..120).step_by(5) {
         let dir = tempfile::tempdir().unwrap();
-        let disk = SimDisk::default().with_fault(at, Fault::FullFor(1 + at % 7));
-        let (acknowledged, end) = propose_until_failure(&disk, dir.path()).await;
+        let fs = memory_with(&dir);
+        let (acknowledged, end) =
+            propose_until_failure(failing(&fs, at, full_for(1 + at % 7)), dir.path()).await;
         assert_eq!((acknowledged.len(), end), (60, None), "{at}");
-        assert!(disk.tripped(), "{at}");
-        let node = Node::open_on(Arc::new(disk), config(dir.path())).await.unwrap();
+        assert!(fs.has_failed(), "{at}");
+        let node = Node::open_on(disk(&fs), config(dir.path())).await.unwrap();
         let found = Words::default();
         node.start(GroupId::CLUSTER, found.clone()).await.unwrap();
         assert_eq!(*found.0.lock().unwrap(), acknowledged, "{at}");
@@ -126,19 +130,20 @@ async fn disk_that_is_full_for_a_while_ends_nothing_and_loses_nothing() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn idle_group_stops_when_its_applied_state_cannot_be_stored() {
     let dir = tempfile::tempdir().unwrap();
-    let disk = SimDisk::default();
-    let node = Node::open_on(Arc::new(disk.clone()), config(dir.path())).await.unwrap();
+    let (fs, below_sled) = (Arc::new(memory_with(&dir)), MemoryFs::new());
+    let disk = Disk { fs, health: Arc::default(), below_sled: Some(below_sled.clone()) };
+    let node = Node::open_on(Arc::new(disk), config(dir.path())).await.unwrap();
     let group = node.start(GroupId::CLUSTER, Words::default()).await.unwrap();
     // The fault is set before the last command, because it is unknown when sled writes it. The log accepts it all the
     // same.
-    let disk = disk.with_fault(0, Fault::ForeignFails);
+    below_sled.fail_at(0, Fault::Lasting { kind: ErrorKind::InvalidInput, operations: u64::MAX });
     let last = group.propose(Bytes::from_static(b"the last for a long time")).await;
     // If the group stops at once, the command must not be acknowledged as applied.
     assert!(matches!(last, Ok(_) | Err(ProposeError::Stopped { .. })), "{last:?}");
     let stopped = tokio::time::timeout(Duration::from_secs(20), group.stopped()).await;
     let reason = stopped.expect("it goes on with a state that is not kept");
-    assert!(reason.contains("applied state of") && reason.contains("the device has failed"), "{reason}");
-    assert!(disk.tripped());
+    assert!(reason.contains("applied state of") && reason.contains("invalid input"), "{reason}");
+    assert!(below_sled.has_failed());
     node.shutdown().await;
 }
 
@@ -149,7 +154,7 @@ async fn idle_group_stops_when_its_applied_state_cannot_be_stored() {
 async fn log_that_ends_otherwise_than_the_applied_state_is_cut() {
     for behind in [0, 1, 3] {
         let dir = tempfile::tempdir().unwrap();
-        let disk: Arc<SimDisk> = Arc::default();
+        let disk = disk(&memory_with(&dir));
         let node = Node::open_on(disk.clone(), config(dir.path())).await.unwrap();
         let group = node.start(GroupId::CLUSTER, Words::default()).await.unwrap();
         for n in 0..5 {
@@ -186,7 +191,7 @@ async fn log_that_ends_otherwise_than_the_applied_state_is_cut() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn state_that_is_ahead_of_its_log_is_in_a_snapshot() {
     let dir = tempfile::tempdir().unwrap();
-    let disk: Arc<SimDisk> = Arc::default();
+    let disk = disk(&memory_with(&dir));
     let node = Node::open_on(disk.clone(), config(dir.path())).await.unwrap();
     let group = node.start(GroupId::CLUSTER, Words::default()).await.unwrap();
     for n in 0..6 {

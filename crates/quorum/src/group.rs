@@ -8,7 +8,6 @@ mod verify;
 pub use proposer::{Applied, Proposer, Submitted};
 
 use crate::answered::{ended, unless_ended};
-use crate::disk::Disk;
 use crate::error::{ChangeError, ProposeError, ReadError};
 use crate::history::History;
 use crate::inbound::Inbound;
@@ -24,7 +23,6 @@ use milena_state_machine::{GroupId, NodeId};
 use openraft::Instant;
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::Fatal;
-use openraft::raft::TransferLeaderRequest;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, Weak};
@@ -46,7 +44,6 @@ pub(crate) struct Inner {
     pub node: NodeId,
     pub raft: Raft,
     pub wal: Arc<Wal>,
-    pub disk: Arc<dyn Disk>,
     pub state: Weak<StateStore>,
     pub state_writer: Arc<StateWriter>,
     pub leader: watch::Receiver<LeaderInfo>,
@@ -200,35 +197,20 @@ impl GroupHandle {
             let stopped = |fatal| ChangeError::Stopped { reason: self.why(&fatal) };
             let own = self.inner.raft.server_metrics().borrow_watched().vote;
             if own.leader_id().voted_for == self.inner.node {
-                self.inner.history.timing.release(own, true);
+                self.inner.history.timing.hands_over(own);
             }
             self.inner.raft.trigger().transfer_leader(to).await.map_err(stopped)
         })
     }
 
-    /// To be called on evidence that the leader is dead (its connections were refused, or a majority finds it silent):
-    /// this node stops honouring the leader's lease, and `successor` starts an election at once. To be called on every
-    /// survivor with the same successor, the one with the longest log: others cannot win. If the evidence is wrong, a
-    /// living leader loses its leadership, nothing else.
-    pub fn leader_died(&self, leader: NodeId, successor: NodeId) -> BoxFuture<'_, Result<(), ChangeError>> {
-        Box::pin(async move {
-            let vote = {
-                let metrics = self.inner.raft.server_metrics();
-                let now = metrics.borrow_watched();
-                if now.current_leader != Some(leader) {
-                    return Ok(());
-                }
-                now.vote
-            };
-            self.inner.history.timing.release(vote, false);
-            let request = TransferLeaderRequest::new(vote, successor, None);
-            match unless_ended(&self.inner.raft, self.inner.raft.handle_transfer_leader(request)).await {
-                Some(Ok(Ok(()))) => Ok(()),
-                Some(Ok(Err(error))) => Err(ChangeError::Refused(error.to_string())),
-                Some(Err(fatal)) => Err(ChangeError::Stopped { reason: self.why(&fatal) }),
-                None => Err(ChangeError::Stopped { reason: self.end() }),
-            }
-        })
+    /// To be called on every voter that has evidence of the leader's death. This node stops honouring the lease, and
+    /// campaigns when `rank` other successors have had their turns. Returns whether the death is news.
+    ///
+    /// If the evidence is wrong, a living leader loses its leadership, nothing else.
+    pub fn leader_died(&self, leader: NodeId, rank: u32) -> bool {
+        let vote = self.inner.raft.server_metrics().borrow_watched().vote;
+        let is_followed = vote.committed && vote.leader_id().voted_for == leader;
+        is_followed && self.inner.history.timing.has_died(vote, rank)
     }
 
     /// Requests a snapshot without waiting for it.

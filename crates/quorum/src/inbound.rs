@@ -2,7 +2,7 @@
 
 use crate::answered::unless_ended;
 use crate::convert::{entry_from, log_id_from, log_id_to, malformed, meta_from, vote_from, vote_to};
-use crate::disk::{Disk, run_blocking};
+use crate::disk::Disk;
 use crate::group::shutdown;
 use crate::history::{History, rollback};
 use crate::message::{self, snapshot_chunk, transfer_leader_response};
@@ -11,6 +11,7 @@ use crate::state::IncomingSnapshot;
 use crate::types::{Entry, Raft, Types};
 use futures_util::future;
 use futures_util::stream::{self, BoxStream, StreamExt, TryStreamExt};
+use milena_host::thread::spawn_blocking;
 use milena_state_machine::{GroupId, NodeId};
 use openraft::Snapshot;
 use openraft::async_runtime::WatchReceiver;
@@ -50,7 +51,7 @@ pub struct Inbound {
 }
 
 struct Shared {
-    disk: Arc<dyn Disk>,
+    disk: Arc<Disk>,
     dir: PathBuf,
     groups: RwLock<BTreeMap<GroupId, (Raft, Arc<History>)>>,
     /// What the next start rolls back.
@@ -60,7 +61,7 @@ struct Shared {
 }
 
 impl Inbound {
-    pub(crate) fn new(disk: Arc<dyn Disk>, dir: PathBuf) -> Inbound {
+    pub(crate) fn new(disk: Arc<Disk>, dir: PathBuf) -> Inbound {
         let shared = Shared {
             disk,
             dir,
@@ -140,6 +141,10 @@ impl Inbound {
                 false => answered(&raft, raft.vote(rpc)).await?,
             }
         };
+        if answer.vote_granted && !request.pre_vote {
+            let message::Vote { term, node, .. } = vote_to(&answer.vote);
+            tracing::trace!(target: crate::STEPS, group = %history.group, term, node, "votes");
+        }
         Ok(message::VoteResponse {
             vote: Some(vote_to(&answer.vote)),
             granted: answer.vote_granted,
@@ -155,7 +160,7 @@ impl Inbound {
         use transfer_leader_response::Outcome;
         let (history, raft) = self.group(request.group)?;
         let (from, to) = (vote_from(request.from)?, NodeId(request.to));
-        history.timing.release(from, true);
+        history.timing.hands_over(from);
         let rpc = TransferLeaderRequest::<Types>::new(from, to, request.last.map(log_id_from));
         let outcome = match answered(&raft, raft.handle_transfer_leader(rpc)).await? {
             Ok(()) => Outcome::Accepted(true),
@@ -188,7 +193,7 @@ impl Inbound {
             let Some((raft, history)) = this.shared.groups.write().unwrap().remove(&group) else {
                 return Ok(());
             };
-            rollback::request(&*this.shared.disk, &this.shared.dir, group, &what)
+            rollback::request(&this.shared.disk, &this.shared.dir, group, &what)
                 .inspect_err(|_| this.add(history, raft))?;
             this.shared.rollback.send_replace(Some(what));
             Ok(())
@@ -244,7 +249,7 @@ impl Inbound {
         &self,
         work: impl FnOnce() -> io::Result<T> + Send + 'static,
     ) -> Result<T, Refused> {
-        let done = run_blocking(&*self.shared.disk, work).await;
+        let done = spawn_blocking(work).await;
         done.map_err(|error| Refused::Stopped(error.to_string()))?.map_err(not_taken)
     }
 }

@@ -37,6 +37,9 @@ pub(crate) async fn follow(
             candidacy.in_force(in_force, membership.voter_ids().any(|voter| voter != me));
             (now.current_leader, term, leads, is_alone(me, membership))
         };
+        if leads {
+            tracing::trace!(target: crate::STEPS, %group, term, "leads");
+        }
         raft.runtime_config().heartbeat(!alone);
         let ready = |applied: &Option<LogId>| applied.is_some_and(|at| at.committed_leader_id().term >= term);
         if leads && !ready(&applied.borrow()) {

@@ -32,15 +32,13 @@ mod outbound;
 mod overdue;
 mod reads;
 mod runtime;
-#[cfg(any(test, feature = "simulation"))]
-mod sim_disk;
-#[cfg(any(test, feature = "simulation"))]
-pub mod simulation;
 mod state;
 mod status;
 mod stored;
 #[cfg(test)]
 mod suite;
+#[cfg(test)]
+mod test_disk;
 mod types;
 mod wal;
 
@@ -62,6 +60,9 @@ pub use node::Node;
 pub use status::{BriefStatus, GroupStatus, LeaderInfo, ReplicaStatus};
 pub use stored::{LogEnd, StoredLog};
 pub use wal::{Damage, Recovery};
+
+/// Target of the traced votes, leaderships, applied entries and reads, by which the simulator judges Raft.
+const STEPS: &str = "raft_steps";
 
 /// Longest command that can be proposed, in bytes. Longer ones are refused with [`ProposeError::TooLarge`]; split them.
 /// This limits the length of a log record and of a network message.

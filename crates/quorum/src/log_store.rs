@@ -103,7 +103,10 @@ impl RaftLogReader<Types> for LogStore {
     }
 
     async fn read_vote(&mut self) -> io::Result<Option<Vote>> {
-        Ok(self.wal.positions(self.group).vote.map(vote_of))
+        let vote = self.wal.positions(self.group).vote;
+        let (group, term) = (GroupId(self.group), vote.map_or(0, |it| it.term));
+        tracing::trace!(target: crate::STEPS, %group, term, "remembers");
+        Ok(vote.map(vote_of))
     }
 }
 
@@ -188,27 +191,29 @@ impl RaftLogStorage<Types> for LogStore {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::sim_disk::SimDisk;
+    use crate::test_disk::{self, after_power_loss, memory_with};
     use bytes::Bytes;
     use futures_util::StreamExt;
+    use milena_log::fs::MemoryFs;
     use std::path::Path;
 
+    const DIR: &str = "/raft";
     const OTHER: NodeId = NodeId(2);
 
-    fn store(disk: &SimDisk, candidacy: &Candidacy) -> LogStore {
-        let (wal, _) = Wal::open(Arc::new(disk.clone()), Path::new("/raft"), 1 << 20).unwrap();
+    fn store(disk: &MemoryFs, candidacy: &Candidacy) -> LogStore {
+        let (wal, _) = Wal::open(test_disk::disk(disk), Path::new(DIR), 1 << 20).unwrap();
         let queue = Arc::new(Semaphore::new(QUEUED_KIB));
         LogStore::new(Arc::new(wal), GroupId::CLUSTER, queue, NodeId(1), candidacy.clone())
     }
 
     /// The vote that would be left after a power loss now.
-    async fn left(disk: &SimDisk) -> Option<Vote> {
-        store(&disk.after_power_loss(|| false), &Candidacy::new()).read_vote().await.unwrap()
+    async fn left(disk: &MemoryFs) -> Option<Vote> {
+        store(&after_power_loss(disk, || false), &Candidacy::new()).read_vote().await.unwrap()
     }
 
     #[tokio::test]
     async fn vote_that_may_decide_an_election_is_durable_before_it_counts() {
-        let (disk, candidacy) = (SimDisk::default(), Candidacy::new());
+        let (disk, candidacy) = (memory_with(DIR), Candidacy::new());
         let mut log = store(&disk, &candidacy);
         // A vote for another node, and a vote for itself of a node that may be the only voter.
         for vote in [Vote::new(1, OTHER), Vote::new(2, NodeId(1))] {
@@ -229,7 +234,7 @@ mod tests {
 
     #[tokio::test]
     async fn read_that_would_leave_a_gap_is_refused() {
-        let mut log = store(&SimDisk::default(), &Candidacy::new());
+        let mut log = store(&memory_with(DIR), &Candidacy::new());
         let entries =
             (0..5).map(|index| RawEntry { kind: RecordKind::Blank, index, term: 1, payload: Bytes::new() });
         log.wal.append(log.group, entries.collect(), Box::new(|_| ())).unwrap();
@@ -246,7 +251,7 @@ mod tests {
 
     #[tokio::test]
     async fn vote_that_was_won_is_durable_with_the_first_entry_behind_it() {
-        let disk = SimDisk::default();
+        let disk = memory_with(DIR);
         let mut log = store(&disk, &Candidacy::new());
         let won = Vote::new_committed(5, OTHER);
         log.save_vote(&won).await.unwrap();

@@ -4,7 +4,7 @@ mod load;
 mod start;
 
 use crate::config::NodeConfig;
-use crate::disk::{Disk, HostDisk, run_blocking};
+use crate::disk::Disk;
 use crate::error::OpenError;
 use crate::group::{GroupHandle, Proposer};
 use crate::history::rollback;
@@ -12,10 +12,9 @@ use crate::inbound::Inbound;
 use crate::log_store::QUEUED_KIB;
 use crate::machine::StateMachine;
 use crate::state::StateStore;
-#[cfg(any(test, feature = "simulation"))]
-use crate::state::StateWriter;
 use crate::wal::Wal;
 use futures_util::future::BoxFuture;
+use milena_host::thread::spawn_blocking;
 use milena_state_machine::{GroupId, NodeId};
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -30,7 +29,7 @@ pub struct Node {
 
 struct NodeInner {
     config: NodeConfig,
-    disk: Arc<dyn Disk>,
+    disk: Arc<Disk>,
     raft_dir: PathBuf,
     wal: Arc<Wal>,
     state: Arc<StateStore>,
@@ -39,23 +38,17 @@ struct NodeInner {
     started: Mutex<BTreeSet<GroupId>>,
     groups: Mutex<Vec<GroupHandle>>,
     has_rolled_back: bool,
-    #[cfg(any(test, feature = "simulation"))]
-    state_writers: Mutex<Vec<Arc<StateWriter>>>,
 }
 
 impl Node {
     /// Opens the directory: replays the log and opens the applied state. Only the log's writer runs afterwards.
     pub fn open(config: NodeConfig) -> BoxFuture<'static, Result<Node, OpenError>> {
-        Box::pin(async move {
-            let disk = HostDisk::new(Arc::clone(&config.disk_health));
-            Node::open_on(Arc::new(disk), config).await
-        })
+        Box::pin(Node::open_on(Disk::of_host(Arc::clone(&config.disk_health)), config))
     }
 
-    pub(crate) async fn open_on(disk: Arc<dyn Disk>, config: NodeConfig) -> Result<Node, OpenError> {
+    pub(crate) async fn open_on(disk: Arc<Disk>, config: NodeConfig) -> Result<Node, OpenError> {
         config.check()?;
-        let on = Arc::clone(&disk);
-        let opened = run_blocking(&*on, move || NodeInner::open(disk, config)).await;
+        let opened = spawn_blocking(move || NodeInner::open(disk, config)).await;
         match opened {
             Ok(inner) => Ok(Node { inner: Arc::new(inner?) }),
             Err(panic) => std::panic::resume_unwind(panic.into_panic()),
@@ -117,24 +110,6 @@ impl Node {
         rollback::acknowledge(&self.inner.raft_dir)
     }
 
-    /// Whether records wait for the log's writer.
-    #[cfg(any(test, feature = "simulation"))]
-    pub(crate) fn has_work(&self) -> bool {
-        self.inner.wal.has_work()
-    }
-
-    /// Does the work of the log's writer, on a disk without threads.
-    #[cfg(any(test, feature = "simulation"))]
-    pub(crate) fn pump_log(&self) {
-        self.inner.wal.pump();
-    }
-
-    /// Does the work of the keepers of the applied state, on a disk without threads.
-    #[cfg(any(test, feature = "simulation"))]
-    pub(crate) fn pump_state(&self) {
-        self.inner.state_writers.lock().unwrap().iter().for_each(|state_writer| state_writer.pump());
-    }
-
     /// Stops all groups and stores and flushes everything.
     pub fn shutdown(&self) -> BoxFuture<'_, ()> {
         Box::pin(async move {
@@ -149,13 +124,13 @@ impl Node {
                 wal.mark_end();
             };
             // Joins the log's writer. If that panicked, the panic was logged.
-            let _ = milena_host::thread::spawn_blocking(close).await;
+            let _ = spawn_blocking(close).await;
         })
     }
 }
 
 impl NodeInner {
-    fn open(disk: Arc<dyn Disk>, config: NodeConfig) -> Result<NodeInner, OpenError> {
+    fn open(disk: Arc<Disk>, config: NodeConfig) -> Result<NodeInner, OpenError> {
         let raft_dir = config.data_dir.join("raft");
         let state_dir = config.data_dir.join("state");
         if disk.create_dir(&raft_dir).map_err(OpenError::io("create", &raft_dir))? {
@@ -175,8 +150,6 @@ impl NodeInner {
             started: Mutex::default(),
             groups: Mutex::default(),
             has_rolled_back,
-            #[cfg(any(test, feature = "simulation"))]
-            state_writers: Mutex::default(),
         })
     }
 }

@@ -5,7 +5,6 @@
 use crate::candidacy::Candidacy;
 use crate::commit_delay::delay_commits;
 use crate::convert::{entry_to, log_id_from, log_id_to, meta_to, vote_from, vote_to};
-use crate::disk::{Disk, run_blocking};
 use crate::history::History;
 use crate::message::{self, append_response, snapshot_chunk, transfer_leader_response};
 use crate::network::{Network, Unreachable};
@@ -15,6 +14,7 @@ use crate::types::{LogId, Snapshot, Types, Vote};
 use futures_util::future::{self, BoxFuture};
 use futures_util::stream::{self, BoxStream, StreamExt, TryStreamExt};
 use futures_util::{Stream, pin_mut};
+use milena_host::thread::spawn_blocking;
 use milena_state_machine::{GroupId, NodeId};
 use openraft::OptionalSend;
 use openraft::errors::{RPCError, ReplicationClosed, StreamingError};
@@ -42,8 +42,6 @@ const LEARNER_HEARTBEAT: Duration = Duration::from_secs(1);
 #[derive(Clone)]
 pub(crate) struct Outbound {
     pub group: GroupId,
-    /// The disk with the snapshot files.
-    pub disk: Arc<dyn Disk>,
     /// `None` on a node without peers, which calls no other node.
     pub network: Option<Arc<dyn Network>>,
     pub candidacy: Candidacy,
@@ -234,14 +232,6 @@ impl RaftNetworkV2<Types> for Client {
         Ok(answer)
     }
 
-    async fn pre_vote(
-        &mut self,
-        rpc: VoteRequest<Types>,
-        _option: RPCOption,
-    ) -> Result<VoteResponse<Types>, RPCError<Types>> {
-        self.ask_vote(rpc, true).await
-    }
-
     async fn full_snapshot(
         &mut self,
         vote: Vote,
@@ -256,20 +246,16 @@ impl RaftNetworkV2<Types> for Client {
             size: snapshot.snapshot.len,
         };
         let header = message::SnapshotChunk { part: Some(snapshot_chunk::Part::Header(header)) };
-        let disk = self.outbound.disk.clone();
-        let data = stream::unfold((snapshot.snapshot, 0, disk), |(file, position, disk)| async move {
+        let data = stream::unfold((snapshot.snapshot, 0), |(file, position)| async move {
             let reading = file.clone();
-            let bytes = run_blocking(&*disk, move || reading.read(position, SNAPSHOT_CHUNK)).await.ok()?;
+            let bytes = spawn_blocking(move || reading.read(position, SNAPSHOT_CHUNK)).await.ok()?;
             // The stream of an unreadable file ends early; the receiver refuses a snapshot that is too short.
             let bytes = bytes.inspect_err(
                 |error| tracing::error!(snapshot = %file.path.display(), %error, "snapshot cannot be read"),
             );
             let bytes = bytes.ok().filter(|bytes| !bytes.is_empty())?;
             let next = position + bytes.len() as u64;
-            Some((
-                message::SnapshotChunk { part: Some(snapshot_chunk::Part::Data(bytes)) },
-                (file, next, disk),
-            ))
+            Some((message::SnapshotChunk { part: Some(snapshot_chunk::Part::Data(bytes)) }, (file, next)))
         });
         let chunks = stream::iter([header]).chain(data).boxed();
         let sent = async {
@@ -332,7 +318,8 @@ impl Client {
             group: self.outbound.group.0.into(),
             vote: Some(vote_to(&rpc.vote)),
             last: rpc.last_log_id.as_ref().map(log_id_to),
-            leadership_transfer: rpc.leadership_transfer_from.is_some(),
+            leadership_transfer: rpc.leadership_transfer_from.is_some()
+                || history.timing.is_succession(&rpc.vote),
             pre_vote,
         };
         let answer =

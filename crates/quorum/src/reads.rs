@@ -44,11 +44,15 @@ async fn serve(raft: Raft, history: Weak<History>, mut asked: mpsc::Receiver<one
     let mut readers = Vec::new();
     // A round serves the readers that asked before it began; those that ask during a round are served by the next.
     while asked.recv_many(&mut readers, WAITING).await > 0 {
-        let own = history.upgrade().map(|it| (it.applied.clone(), it.timing.lease(it.node)));
-        let Some((mut applied, lease)) = own else { return };
+        let own = history.upgrade().map(|it| (it.group, it.applied.clone(), it.timing.lease(it.node)));
+        let Some((group, mut applied, lease)) = own else { return };
+        tracing::trace!(target: crate::STEPS, %group, "begins to read");
         let Some(answer) = round(&raft, &mut applied, lease).await else {
             return;
         };
+        if let Ok(index) = answer {
+            tracing::trace!(target: crate::STEPS, %group, index, "has read");
+        }
         for reader in readers.drain(..) {
             // The reader may have given up.
             let _ = reader.send(answer.clone());

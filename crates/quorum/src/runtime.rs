@@ -5,21 +5,6 @@
 use openraft::{AsyncRuntime, OptionalSend, TokioRuntime};
 use std::time::Duration;
 
-#[cfg(any(test, feature = "simulation"))]
-use crate::simulation::runtime as parts;
-
-#[cfg(not(any(test, feature = "simulation")))]
-mod parts {
-    use openraft::{AsyncRuntime, TokioRuntime};
-
-    pub(crate) type Watch = <TokioRuntime as AsyncRuntime>::Watch;
-    pub(crate) type Rng = <TokioRuntime as AsyncRuntime>::ThreadLocalRng;
-
-    pub(crate) fn thread_rng() -> Rng {
-        TokioRuntime::thread_rng()
-    }
-}
-
 #[derive(Debug)]
 pub(crate) struct Runtime(TokioRuntime);
 
@@ -30,9 +15,9 @@ impl AsyncRuntime for Runtime {
     type Instant = <TokioRuntime as AsyncRuntime>::Instant;
     type TimeoutError = <TokioRuntime as AsyncRuntime>::TimeoutError;
     type Timeout<R, T: Future<Output = R> + OptionalSend> = <TokioRuntime as AsyncRuntime>::Timeout<R, T>;
-    type ThreadLocalRng = parts::Rng;
+    type ThreadLocalRng = <TokioRuntime as AsyncRuntime>::ThreadLocalRng;
     type Mpsc = <TokioRuntime as AsyncRuntime>::Mpsc;
-    type Watch = parts::Watch;
+    type Watch = <TokioRuntime as AsyncRuntime>::Watch;
     type Oneshot = <TokioRuntime as AsyncRuntime>::Oneshot;
     type Mutex<T: OptionalSend + 'static> = <TokioRuntime as AsyncRuntime>::Mutex<T>;
 
@@ -71,7 +56,7 @@ impl AsyncRuntime for Runtime {
     }
 
     fn thread_rng() -> Self::ThreadLocalRng {
-        parts::thread_rng()
+        TokioRuntime::thread_rng()
     }
 
     fn new(threads: usize) -> Self {

@@ -10,7 +10,7 @@ use milena_state_machine::{Changes, GroupId, NodeId};
 
 use crate::config::NodeConfig;
 use crate::convert::{entry_from_raw, entry_to_raw, log_id_of, position};
-use crate::disk::HostDisk;
+use crate::disk::Disk;
 use crate::error::OpenError;
 use crate::history::rollback;
 use crate::machine::StateMachine;
@@ -26,7 +26,7 @@ pub(crate) const SKIPPED_TERMS: u64 = 100_000;
 
 /// Log and snapshots of a stopped node. The caller holds the lock of its directory.
 pub struct StoredLog {
-    disk: Arc<HostDisk>,
+    disk: Arc<Disk>,
     dir: PathBuf,
     wal: Wal,
 }
@@ -46,7 +46,7 @@ impl StoredLog {
             return Ok(None);
         }
         let config = NodeConfig::single(data_dir, NodeId(0));
-        let disk = Arc::new(HostDisk::new(config.disk_health));
+        let disk = Disk::of_host(config.disk_health);
         let (wal, _) = Wal::open(disk.clone(), &dir, config.segment_bytes)?;
         Ok(Some(Self { disk, dir, wal }))
     }
@@ -161,7 +161,7 @@ impl StoredLog {
 
     fn snapshot(&self, group: GroupId) -> Result<Option<SnapshotFile>, OpenError> {
         let path = SnapshotFile::path(&self.dir, group);
-        match SnapshotFile::open(&*self.disk, &path, group) {
+        match SnapshotFile::open(&self.disk, &path, group) {
             Ok(snapshot) => Ok(Some(snapshot)),
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
             Err(error) => Err(OpenError::io("read", path)(error)),

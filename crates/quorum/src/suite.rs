@@ -1,7 +1,7 @@
 //! Runs openraft's own storage tests on this log and state machine.
 
 use crate::candidacy::Candidacy;
-use crate::disk::HostDisk;
+use crate::disk::Disk;
 use crate::log_store::{LogStore, QUEUED_KIB};
 use crate::machine::{StateMachine, Unreadable};
 use crate::state::{Amount, Applier, StateStore, StateWriter, StateWriterSetup};
@@ -39,17 +39,17 @@ struct Builder;
 impl StoreBuilder<Types, LogStore, Applier, TempDir> for Builder {
     async fn build(&self) -> Result<(TempDir, LogStore, Applier), StorageError<Types>> {
         let dir = TempDir::new().unwrap();
-        let disk = Arc::new(HostDisk::new(Arc::default()));
+        let disk = Disk::of_host(Arc::default());
         let group = GroupId::CLUSTER;
         let (wal, _) = Wal::open(disk.clone(), dir.path(), 4096).unwrap();
         let state =
             StateStore::open(disk.clone(), &dir.path().join("state"), wal.identity(), 1 << 20).unwrap();
         let state_writer = StateWriter::new(StateWriterSetup {
             group,
-            disk: disk.clone(),
+            disk,
             dir: dir.path().to_owned(),
             state: state.group(group),
-            copies_dir: None,
+            copies_dir: dir.path().to_owned(),
             snapshot: None,
             snapshot_after: Amount { bytes: u64::MAX, entries: u64::MAX },
         });
@@ -61,8 +61,8 @@ impl StoreBuilder<Types, LogStore, Applier, TempDir> for Builder {
             dir,
             log,
             Applier::new(
+                group,
                 Box::new(Nothing),
-                disk,
                 state_writer,
                 None,
                 Default::default(),

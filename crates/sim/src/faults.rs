@@ -65,7 +65,6 @@ impl World {
                 let it = &mut self.nodes[node];
                 if it.paused_until <= now {
                     it.paused_until = now + for_ms * 1_000;
-                    self.with_consensus(|it| it.pause(node, for_ms * 1_000));
                 }
             }
             Fault::Cut { from, to, for_ms } => {
@@ -84,10 +83,6 @@ impl World {
                 heal(for_ms);
                 self.network.mute_answers += 1;
             }
-            Fault::Elect if self.consensus.is_some() => {
-                let successor = self.random.below(self.nodes.len());
-                self.with_consensus(|it| it.accuse(successor));
-            }
             Fault::Elect => self.elect(),
             Fault::Shutdown { node, down_ms } => {
                 if self.nodes[node].epoch.is_some() {
@@ -104,7 +99,6 @@ impl World {
             Fault::Preferred => self.operate(Intent::Preferred),
             Fault::DeleteRecords { partition } => self.delete_records(partition),
         }
-        self.connect_all();
     }
 
     pub(crate) fn end_fault(&mut self, number: usize) {
@@ -117,7 +111,6 @@ impl World {
             }
             _ => {}
         }
-        self.connect_all();
     }
 
     fn delete_records(&mut self, partition: usize) {

@@ -4,7 +4,7 @@
 
 use milena_bug_switches::{Bug, with};
 
-use crate::{Incidents, Mode, Options, Plan};
+use crate::{Incidents, Options, Plan};
 
 /// The first of the seeds in which `run` notices the bug, and how.
 pub fn hunt(
@@ -15,21 +15,16 @@ pub fn hunt(
     seeds.into_iter().find_map(|seed| Some((seed, with(Some(bug), || run(seed))?)))
 }
 
-pub fn partitions(plan: &Plan, mode: Mode) -> Option<String> {
-    crate::run(plan, &Options { mode, trace: false }).violation.map(|it| it.what)
+pub fn partitions(plan: &Plan) -> Option<String> {
+    crate::run(plan, &Options { trace: false }).violation.map(|it| it.what)
 }
 
 pub fn transactions(seed: u64) -> Option<String> {
     crate::transactions::run(seed, crate::transactions::STEPS).violation
 }
 
-#[cfg(feature = "openraft")]
-pub fn quorum(seed: u64) -> Option<String> {
-    crate::quorum::run(seed, false, Incidents::default()).violation
-}
-
-pub fn groups(seed: u64, mode: Mode) -> Option<String> {
-    crate::groups::run(seed, crate::groups::STEPS, mode, Incidents::default()).violation
+pub fn groups(seed: u64) -> Option<String> {
+    crate::groups::run(seed, crate::groups::STEPS, Incidents::default()).violation
 }
 
 pub fn streams(seed: u64) -> Option<String> {

@@ -49,7 +49,7 @@ impl World {
             hosted.replica.admit(records::batch(&request, now.unix_ms, self.plan.compacts), acks, now);
         let batch = batch.and_then(|it| it.validate(true));
         // A broker validates without the replica's lock, so newer metadata may be applied meanwhile.
-        if self.nodes[node].applied < self.known_to(node) && self.random.per_mille(500) {
+        if self.nodes[node].applied < self.raft.committed() && self.random.per_mille(500) {
             self.on_push(node);
         }
         let it = &mut self.nodes[node];

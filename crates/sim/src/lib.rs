@@ -10,15 +10,11 @@
 //! [`shares`], [`streams`] groups, clusters of brokers of different releases, [`levels`], [`mirrors`], and
 //! failure detection, [`liveness`].
 //!
-//! Both modes of Raft are here: a model that is always right and fast, and, with the feature `openraft`, the product's own
-//! nodes ([`Mode::Openraft`], and `quorum` for themselves alone).
-//!
 //! A failing seed prints the schedule cut down to the faults that matter; the same seed gives the same run, event for
 //! event.
 
 mod cleaner;
 mod client;
-mod consensus;
 pub mod consumers;
 mod control;
 mod damage;
@@ -43,16 +39,12 @@ mod oracle;
 pub mod plan;
 mod promise;
 mod queue;
-#[cfg(feature = "openraft")]
-pub mod quorum;
 mod raft;
 pub mod random;
 mod records;
 mod replica_oracle;
 pub mod report;
-#[cfg(feature = "openraft")]
 pub mod schemas;
-mod second_mode;
 pub mod shares;
 mod shrink;
 pub mod streams;
@@ -65,7 +57,7 @@ pub use oracle::Violation;
 pub use plan::{Fault, Plan};
 pub use report::Report;
 pub use shrink::{fewest, shrink};
-pub use world::{Mode, Options, run};
+pub use world::{Options, run};
 
 /// The settings of a broker in the modes whose replicas are not flushed for each batch.
 fn caching_broker() -> milena_config::BrokerConfig {

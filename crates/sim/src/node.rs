@@ -116,13 +116,8 @@ impl World {
         it.incarnation = incarnation;
         it.kept = it.disk.open(incarnation);
         let life = it.life;
-        if self.consensus.is_some() {
-            // The Raft node reports the state that it restores.
-            (it.applied, it.image, self.known[node]) = (0, Image::default(), 0);
-        }
         self.trace(|_| format!("node {node} starts, life {life}"));
         self.queue.push(self.now + 1_000, Event::Tick { node, life });
-        self.with_consensus(|it| it.start(node));
     }
 
     /// Ends a process. What it had in memory is gone, connections are reset.
@@ -150,8 +145,6 @@ impl World {
             it.tainted = true;
             it.disk.lose_power(&mut self.random);
         }
-        self.forget_taken(node);
-        self.with_consensus(|it| it.stop(node, power_lost));
     }
 
     /// Ends a process and starts it again later.
@@ -163,9 +156,6 @@ impl World {
     pub(crate) fn on_tick(&mut self, node: usize) {
         let (life, rate) = (self.nodes[node].life, self.nodes[node].rate_ppm);
         self.queue.push(self.now + TICK_US * 1_000_000 / rate, Event::Tick { node, life });
-        if self.consensus.is_some() && self.nodes[node].applied < self.known_to(node) {
-            self.on_push(node);
-        }
         self.tick_control(node);
         for partition in 0..self.plan.partitions {
             self.tick_partition(node, partition);
@@ -180,13 +170,10 @@ impl World {
 
     /// Applies newly committed metadata on a broker.
     pub(crate) fn on_push(&mut self, node: usize) {
-        if self.consensus.is_none() {
-            let Some(leader) = self.raft.leader else { return };
-            if !self.network.both_ways(leader, node) {
-                return;
-            }
+        if !self.raft.leader.is_some_and(|leader| self.network.both_ways(leader, node)) {
+            return;
         }
-        while self.nodes[node].applied < self.known_to(node) {
+        while self.nodes[node].applied < self.raft.committed() {
             self.apply_next(node);
             // Sometimes the broker is slow, and applies the rest later.
             if self.random.per_mille(50) {

@@ -142,9 +142,6 @@ impl World {
 
     /// A proposal arrives at a node.
     pub(crate) fn on_propose(&mut self, node: usize, origin: usize, number: u64, command: Command) {
-        if self.consensus.is_some() {
-            return self.hand_in(node, origin, number, &command);
-        }
         let term = self.nodes[node].believes;
         let Some(term) = term else {
             return self.send(node, origin, Message::Proposed { number, outcome: Proposed::NotLeader });

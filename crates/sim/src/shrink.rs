@@ -1,7 +1,7 @@
 //! The faults that matter: those without which a run no longer fails.
 
 use crate::plan::Plan;
-use crate::world::{Mode, Options, run};
+use crate::world::{Options, run};
 
 /// Leaves out numbers of `0..count` as long as the rest `fails`, in ever smaller pieces and at most `runs` attempts.
 /// Returns the rest.
@@ -26,8 +26,8 @@ pub fn fewest(count: usize, mut runs: usize, mut fails: impl FnMut(&[usize]) -> 
 }
 
 /// A plan's faults without which it no longer fails. At most `runs` runs.
-pub fn shrink(plan: &Plan, mode: Mode, runs: usize) -> Plan {
-    let options = Options { mode, trace: false };
+pub fn shrink(plan: &Plan, runs: usize) -> Plan {
+    let options = Options { trace: false };
     let mut plan = plan.clone();
     let Some(violation) = run(&plan, &options).violation else { return plan };
     plan.faults.retain(|(at, _)| *at <= violation.at_us);

@@ -1,18 +1,17 @@
 //! The simulated world: the event queue, the brokers and the clients.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use milena_config::{BrokerConfig, TopicConfig};
 use milena_levels::Level;
 use milena_metadata::decide::features;
 use milena_metadata::records::{ConfigSet, PartitionSet, TopicCreated};
-use milena_metadata::{Broker, BrokerEpoch, BrokerId, Command, Image, Outcome, Partition, Record, Resource};
+use milena_metadata::{Broker, BrokerEpoch, BrokerId, Command, Image, Partition, Record, Resource};
 use milena_partition::IsrLimits;
 use milena_wire::Uuid;
 
 use crate::client::Producer;
-use crate::consensus::Consensus;
 use crate::handling::Acts;
 use crate::message::Event;
 use crate::network::Network;
@@ -24,7 +23,6 @@ use crate::queue::{Queue, Time};
 use crate::raft::Raft;
 use crate::random::Random;
 use crate::report::{Report, Stats};
-use crate::second_mode::Taken;
 
 /// Id of the one topic.
 pub(crate) const TOPIC: Uuid = Uuid([7; 16]);
@@ -37,24 +35,11 @@ const RECOVERY_US: Time = 60_000_000;
 /// Interval between checks for recovery.
 const LOOK_US: Time = 200_000;
 
-/// The Raft implementation that replicates the metadata.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub enum Mode {
-    /// A model of Raft that is always right, and fast.
-    #[default]
-    Model,
-    /// Whole nodes with the real openraft.
-    #[cfg(feature = "openraft")]
-    Openraft,
-}
-
 /// How to run.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Options {
     /// Keep a line per notable event.
     pub trace: bool,
-    /// The Raft implementation that replicates the metadata.
-    pub mode: Mode,
 }
 
 pub(crate) struct World {
@@ -64,13 +49,6 @@ pub(crate) struct World {
     pub(crate) queue: Queue<Event>,
     pub(crate) network: Network,
     pub(crate) raft: Raft,
-    /// What takes the model's place in the second mode.
-    pub(crate) consensus: Option<Box<dyn Consensus<Image, Outcome>>>,
-    /// Up to where each node's state machine has applied, in the second mode.
-    pub(crate) known: Vec<usize>,
-    /// Commands on their way there.
-    pub(crate) taken: BTreeMap<u64, Taken>,
-    pub(crate) next_ticket: u64,
     pub(crate) nodes: Vec<Node>,
     pub(crate) clients: Vec<Producer>,
     pub(crate) next_producer: u32,
@@ -93,19 +71,6 @@ pub(crate) struct World {
 /// Runs a plan to its end, or to the first violation. A panic of a state machine is one.
 pub fn run(plan: &Plan, options: &Options) -> Report {
     World::new(plan, options).report()
-}
-
-/// The second mode's quorum, if that is wanted.
-#[cfg_attr(not(feature = "openraft"), allow(unused_variables))]
-fn consensus(seed: u64, mode: Mode, nodes: &[Node]) -> Option<Box<dyn Consensus<Image, Outcome>>> {
-    match mode {
-        Mode::Model => None,
-        #[cfg(feature = "openraft")]
-        Mode::Openraft => {
-            let rates: Vec<u64> = nodes.iter().map(|node| node.rate_ppm).collect();
-            Some(Box::new(crate::quorum::Nodes::<milena_metadata::State>::new(seed, &rates)))
-        }
-    }
 }
 
 /// A cluster that is up: every broker registered by the first entry, the topic created by the same.
@@ -193,10 +158,6 @@ impl World {
             queue: Queue::default(),
             network: Network::new(plan.nodes),
             raft: Raft::new(),
-            consensus: consensus(plan.seed, options.mode, &nodes),
-            known: vec![0; plan.nodes],
-            taken: BTreeMap::new(),
-            next_ticket: 0,
             nodes,
             clients,
             next_producer: next_producer + 1,
@@ -231,20 +192,15 @@ impl World {
             seed: self.plan.seed,
             stats: std::mem::take(&mut self.stats),
             simulated_us: self.now,
-            trace_hash: self.hash ^ self.consensus.as_ref().map_or(0, |it| it.hash()),
+            trace_hash: self.hash,
             violation: self.violation.take(),
             trace: self.lines.take().unwrap_or_default(),
         }
     }
 
     fn run(&mut self) {
-        let genesis = genesis(&self.plan);
-        if self.consensus.is_some() {
-            self.form(&genesis);
-        } else {
-            self.raft.found(&genesis);
-            self.start_raft();
-        }
+        self.raft.found(&genesis(&self.plan));
+        self.start_raft();
         let begin = self.now;
         for node in 0..self.nodes.len() {
             let life = self.nodes[node].life;
@@ -261,10 +217,6 @@ impl World {
         let mut heal_until = None;
         let mut look_at = 0;
         while self.violation.is_none() {
-            let Some(at) = self.queue.next_at() else { break };
-            if self.step_consensus(at) {
-                continue;
-            }
             let Some((at, event)) = self.queue.pop() else { break };
             self.now = at;
             self.stats.events += 1;
@@ -305,7 +257,6 @@ impl World {
         self.trace(|_| "nothing fails any more".to_owned());
         self.healing = true;
         self.network.heal();
-        self.connect_all();
         for node in 0..self.nodes.len() {
             self.start(node);
         }

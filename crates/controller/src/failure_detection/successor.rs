@@ -1,6 +1,6 @@
-//! Elects the next leader of a Raft group when the current one is found dead.
+//! Ranks the successors of a Raft group's leader that is found dead.
 //!
-//! All survivors stop honouring the dead leader's lease and choose the same successor, so that one node campaigns and
+//! All survivors stop honouring the dead leader's lease and find the same order, so that one node campaigns and
 //! the others vote. This takes milliseconds instead of an election time-out. They agree because each one reports where
 //! its log ended when it learnt of the death, and all choose by these reports.
 //!
@@ -13,16 +13,12 @@ use std::time::Duration;
 
 use milena_peer::liveness::{DeathReport, Health, Liveness, LogEnd, PeerState};
 use milena_quorum::{GroupHandle, NodeId};
-use tokio::time::{Instant, sleep_until, timeout_at};
+use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
-use tracing::{info, warn};
+use tracing::info;
 
 /// How long to wait for the reports of the others if the death is certain.
 const REPORTS_WAIT: Duration = Duration::from_millis(5);
-/// How long a successor has to win before the next one is chosen. Votes are flushed before they count, which takes 60
-/// to 100 ms on a busy disk, and two concurrent candidates split the votes; then only Raft's own time-out helps. The
-/// limit is below that time-out (at least 150 ms), in case the successor hangs.
-const CAMPAIGN_TIME: Duration = Duration::from_millis(120);
 
 /// Monitors a group's leader until `shutdown`.
 pub(super) async fn replace_dead_leaders(peers: Liveness, group: GroupHandle, shutdown: CancellationToken) {
@@ -45,21 +41,11 @@ pub(super) async fn replace_dead_leaders(peers: Liveness, group: GroupHandle, sh
 }
 
 async fn replace(peers: &Liveness, group: &GroupHandle, dead: NodeId) {
-    let candidates = candidates(peers, group, dead).await;
-    let mut leader = group.leader();
-    for successor in candidates {
-        if leader.borrow_and_update().leader != Some(dead) {
-            return;
-        }
-        info!(group = %group.id(), %dead, %successor, "leader is dead, naming a successor");
-        if let Err(error) = group.leader_died(dead, successor).await {
-            warn!(group = %group.id(), %successor, %error, "successor did not start an election");
-        }
-        let turn = Instant::now() + CAMPAIGN_TIME + peers.round_trip(successor) * 3;
-        let elected = leader.wait_for(|now| now.leader.is_some_and(|leader| leader != dead));
-        if matches!(timeout_at(turn, elected).await, Ok(Ok(_))) {
-            return;
-        }
+    let successors = candidates(peers, group, dead).await;
+    if let Some(rank) = successors.iter().position(|it| *it == group.node_id())
+        && group.leader_died(dead, rank as u32)
+    {
+        info!(group = %group.id(), %dead, successor = %successors[0], "leader is dead, naming a successor");
     }
 }
 

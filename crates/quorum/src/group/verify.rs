@@ -1,10 +1,10 @@
 //! Verifies the files of a running group.
 
 use futures_util::future::BoxFuture;
+use milena_host::thread::spawn_blocking;
 use milena_state_machine::{GroupId, NodeId};
 
 use super::GroupHandle;
-use crate::disk::run_blocking;
 
 impl GroupHandle {
     /// The latest applied indexes, each with a checksum of the state then. All members must have the same at an index.
@@ -29,15 +29,14 @@ impl GroupHandle {
     pub fn verify_files(&self) -> BoxFuture<'_, Vec<String>> {
         let inner = self.inner.clone();
         Box::pin(async move {
-            let snapshot = inner.state_writer.sound_snapshot(&inner.disk).await.err();
+            let snapshot = inner.state_writer.sound_snapshot().await.err();
             let verify = move || {
                 (inner.group == GroupId::CLUSTER)
                     .then(|| inner.wal.verify())
                     .flatten()
                     .map(|it| it.to_string())
             };
-            let log =
-                run_blocking(&*self.inner.disk, verify).await.unwrap_or_else(|error| Some(error.to_string()));
+            let log = spawn_blocking(verify).await.unwrap_or_else(|error| Some(error.to_string()));
             snapshot
                 .map(|error| format!("its damaged snapshot cannot be replaced: {error}"))
                 .into_iter()

@@ -4,7 +4,7 @@
 //! the files, empties the group, and renames the marker last, so that a crash repeats the steps.
 
 use super::copies::Before;
-use crate::disk::{Disk, read_all};
+use crate::disk::Disk;
 use crate::error::OpenError;
 use crate::state::SnapshotFile;
 use crate::wal::{Cut, Wal};
@@ -24,7 +24,7 @@ const PERFORMED: &str = "rolled-back";
 pub(crate) struct KeptAside(());
 
 /// Has the next start roll `group` back.
-pub(crate) fn request(disk: &dyn Disk, raft_dir: &Path, group: GroupId, what: &str) -> io::Result<()> {
+pub(crate) fn request(disk: &Disk, raft_dir: &Path, group: GroupId, what: &str) -> io::Result<()> {
     let file = disk.create(&marker(raft_dir, group))?;
     file.write_at(0, what.as_bytes())?;
     file.sync()?;
@@ -43,26 +43,20 @@ pub(crate) fn acknowledge(raft_dir: &Path) -> io::Result<()> {
 
 /// Rolls back the groups that have a marker, and returns whether any rollback is not acknowledged yet. Neither log nor
 /// state is open.
-pub(crate) fn perform(disk: &Arc<dyn Disk>, data_dir: &Path, raft_dir: &Path) -> Result<bool, OpenError> {
+pub(crate) fn perform(disk: &Arc<Disk>, data_dir: &Path, raft_dir: &Path) -> Result<bool, OpenError> {
     let files = disk.list(raft_dir).map_err(OpenError::io("list", raft_dir))?;
     let markers = files.iter().filter(|it| it.extension().is_some_and(|it| it == MARKER));
     let groups = Vec::from_iter(markers.filter_map(|it| it.file_stem()?.to_str()?.parse().ok()).map(GroupId));
     for &group in &groups {
         let (wal, _) = Wal::open(disk.clone(), raft_dir, u32::MAX.into())?;
-        roll_back(&**disk, &wal, (data_dir, raft_dir), group)
-            .map_err(OpenError::io("roll back", raft_dir))?;
+        roll_back(disk, &wal, (data_dir, raft_dir), group).map_err(OpenError::io("roll back", raft_dir))?;
     }
     Ok(!groups.is_empty() || files.contains(&raft_dir.join(PERFORMED)))
 }
 
-fn roll_back(
-    disk: &dyn Disk,
-    wal: &Wal,
-    (data_dir, raft_dir): (&Path, &Path),
-    group: GroupId,
-) -> io::Result<()> {
+fn roll_back(disk: &Disk, wal: &Wal, (data_dir, raft_dir): (&Path, &Path), group: GroupId) -> io::Result<()> {
     let marker = marker(raft_dir, group);
-    let what = String::from_utf8_lossy(&read_all(&*disk.open(&marker)?)?).into_owned();
+    let what = String::from_utf8_lossy(&disk.fs.read(&marker)?).into_owned();
     let kept = Before::Rollback.path(data_dir, group, fs::of_host().stat(&marker)?.modified());
     wal.cut(group.0, Cut::RolledBack(keep_aside(disk, data_dir, raft_dir, &kept)?))?;
     wal.close();
@@ -78,15 +72,13 @@ fn roll_back(
 }
 
 /// Copies log and snapshots to `kept`, and moves the applied state there. The other groups build theirs again.
-fn keep_aside(disk: &dyn Disk, data_dir: &Path, raft_dir: &Path, kept: &Path) -> io::Result<KeptAside> {
+fn keep_aside(disk: &Disk, data_dir: &Path, raft_dir: &Path, kept: &Path) -> io::Result<KeptAside> {
     let (copy, unfinished) = (kept.join("raft"), kept.join("raft.new"));
     if !fs::exists(&copy) {
         disk.create_dir(&unfinished)?;
         for from in disk.list(raft_dir)?.iter().filter(|it| it.extension().is_none_or(|it| it != MARKER)) {
             let to = unfinished.join(from.file_name().expect("it is a file"));
-            disk.again_with_room(&mut || {
-                fs::of_host().copy(from, &to).and_then(|()| disk.open(&to)?.sync())
-            })?;
+            disk.again_with_room(|| fs::of_host().copy(from, &to).and_then(|()| disk.open(&to)?.sync()))?;
         }
         disk.sync_dir(&unfinished)?;
         disk.rename(&unfinished, &copy)?;

@@ -2,11 +2,12 @@
 
 use super::NodeInner;
 use crate::convert::{log_id_from, log_id_of};
-use crate::disk::{Disk, run_blocking};
+use crate::disk::Disk;
 use crate::error::OpenError;
 use crate::state::{GroupState, LaterSnapshot, SnapshotFile, StateWriter};
 use crate::types::LogId;
 use crate::wal::{Cut, Position, StoredVote};
+use milena_host::thread::spawn_blocking;
 use milena_state_machine::GroupId;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -26,8 +27,7 @@ impl NodeInner {
         let (state, mut snapshot) = (self.state.group(group), None);
         if files.contains(&path) {
             let (disk, path_to_open, state) = (self.disk.clone(), path.clone(), state.clone());
-            let opened =
-                run_blocking(&*self.disk, move || open_snapshot(&*disk, &path_to_open, group, &state));
+            let opened = spawn_blocking(move || open_snapshot(&disk, &path_to_open, group, &state));
             match opened.await.unwrap_or_else(|panic| std::panic::resume_unwind(panic.into_panic())) {
                 Ok(found) => snapshot = Some(found),
                 Err(error) if let Some(later) = later_snapshot(&error) => {
@@ -116,12 +116,7 @@ impl NodeInner {
 }
 
 /// Opens a snapshot, and gives `state` its pairs if they are newer. Otherwise only its head is read.
-fn open_snapshot(
-    disk: &dyn Disk,
-    path: &Path,
-    group: GroupId,
-    state: &GroupState,
-) -> io::Result<SnapshotFile> {
+fn open_snapshot(disk: &Disk, path: &Path, group: GroupId, state: &GroupState) -> io::Result<SnapshotFile> {
     let snapshot = SnapshotFile::open_head(disk, path, group)?;
     if snapshot.meta.last_log_id > state.applied().last.map(log_id_from) {
         state.replace(snapshot.pairs()?, snapshot.applied())?;

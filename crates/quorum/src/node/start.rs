@@ -5,7 +5,6 @@ use super::load::Loaded;
 use crate::answered::{ended, unless_ended};
 use crate::candidacy::Candidacy;
 use crate::convert::{log_id_from, stored_membership_from};
-use crate::disk::run_blocking;
 use crate::elections::{self, LONGEST_LEASE_MS, Timing};
 use crate::error::OpenError;
 use crate::group::{GroupHandle, Inner, PROPOSED_KIB};
@@ -22,6 +21,7 @@ use crate::state::{Amount, Applier, RestoreError, StateWriter, StateWriterSetup,
 use crate::status::LeaderInfo;
 use crate::types::{LogId, Raft, StoredMembership};
 use futures_util::future::BoxFuture;
+use milena_host::thread::spawn_blocking;
 use milena_state_machine::{GroupId, NodeId};
 use openraft::{Config, SnapshotPolicy};
 use std::collections::BTreeSet;
@@ -45,8 +45,7 @@ impl NodeInner {
                 position_of(&state.applied()).map_err(|error| failed(error.to_string()))?;
             let pairs = state.pairs();
             let restored =
-                run_blocking(&*self.disk, move || restore(&mut *machine, pairs, last).map(|()| machine))
-                    .await;
+                spawn_blocking(move || restore(&mut *machine, pairs, last).map(|()| machine)).await;
             let machine = match restored {
                 Ok(Ok(machine)) => machine,
                 Ok(Err(RestoreError::Unreadable(why))) => return Err(why.into()),
@@ -57,7 +56,7 @@ impl NodeInner {
                 group,
                 disk: self.disk.clone(),
                 dir: self.raft_dir.clone(),
-                copies_dir: self.disk.has_threads().then(|| self.config.data_dir.clone()),
+                copies_dir: self.config.data_dir.clone(),
                 state,
                 snapshot,
                 snapshot_after: Amount {
@@ -66,16 +65,14 @@ impl NodeInner {
                 },
             });
             let state_writer = Arc::new(state_writer);
-            #[cfg(any(test, feature = "simulation"))]
-            self.state_writers.lock().unwrap().push(state_writer.clone());
             self.keep_a_snapshot(group, &state_writer, last, in_snapshot)
                 .await
                 .map_err(|error| failed(error.to_string()))?;
             let (sender, applied) = watch::channel(None);
             let unreadable: Arc<OnceLock<Unreadable>> = Arc::default();
             let applier = Applier::new(
+                group,
                 machine,
-                self.disk.clone(),
                 state_writer.clone(),
                 last,
                 membership,
@@ -91,7 +88,6 @@ impl NodeInner {
                 history: history.clone(),
                 voters: voters.subscribe(),
                 group,
-                disk: self.disk.clone(),
                 network: self.config.network.clone(),
                 candidacy: candidacy.clone(),
             };
@@ -104,10 +100,10 @@ impl NodeInner {
             })?;
             self.inbound.add(history.clone(), raft.clone());
             state_writer.started().map_err(|error| failed(error.to_string()))?;
-            let (writer, disk) = (state_writer.clone(), self.disk.clone());
+            let writer = state_writer.clone();
             let handle = self.handle(history, raft.clone(), state_writer, (candidacy, voters), unreadable);
             // The start may have read only the head of the snapshot. If it cannot be written again, the group stops.
-            handle.own_task(tokio::spawn(async move { drop(writer.sound_snapshot(&disk).await) }));
+            handle.own_task(tokio::spawn(async move { drop(writer.sound_snapshot().await) }));
             handle.own_task(tokio::spawn(milena_host::critical::task(
                 "Raft elections",
                 elections::run(raft.clone(), network),
@@ -192,7 +188,6 @@ impl NodeInner {
             history,
             raft,
             wal: self.wal.clone(),
-            disk: self.disk.clone(),
             state: Arc::downgrade(&self.state),
             state_writer,
             leader,
@@ -248,7 +243,8 @@ impl NodeInner {
             snapshot_policy: SnapshotPolicy::Never,
             max_in_snapshot_log_to_keep: u64::MAX,
             replication_lag_threshold: self.config.keep_entries.max(1),
-            enable_pre_vote: Some(true),
+            // `elections` starts them.
+            enable_elect: false,
             // A member may return with a shorter log: emptied, restored or rolled back. Without this setting the
             // leader would never send it the entries again. `history` handles what a voter's loss may lead to.
             allow_log_reversion: Some(true),

@@ -4,12 +4,12 @@ use super::packed::Packer;
 use super::snapshot::SnapshotFile;
 use super::sum;
 use super::writer::{AppliedBatch, StateWriter};
-use crate::disk::{Disk, run_blocking};
 use crate::machine::{AnyAnswer, AnyMachine, Unreadable};
 use crate::types::{LogId, Payload, Snapshot, SnapshotMeta, StoredMembership, Types};
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt};
-use milena_state_machine::Changes;
+use milena_host::thread::spawn_blocking;
+use milena_state_machine::{Changes, GroupId};
 use openraft::storage::{ApplyResponder, EntryResponder, RaftStateMachine};
 use openraft::{OptionalSend, RaftSnapshotBuilder};
 use std::io;
@@ -29,7 +29,7 @@ pub(crate) struct Applier {
     /// Absent only while a snapshot is being restored. Never locked: the mutex only makes the applier `Sync`, as
     /// openraft requires.
     machine: Mutex<Option<Box<dyn AnyMachine>>>,
-    disk: Arc<dyn Disk>,
+    group: GroupId,
     state_writer: Arc<StateWriter>,
     packer: Packer,
     last: Option<LogId>,
@@ -41,8 +41,8 @@ pub(crate) struct Applier {
 impl Applier {
     /// `machine` is already in the state as of `last`. `unreadable` is set if it cannot read a command or a snapshot.
     pub(crate) fn new(
+        group: GroupId,
         machine: Box<dyn AnyMachine>,
-        disk: Arc<dyn Disk>,
         state_writer: Arc<StateWriter>,
         last: Option<LogId>,
         membership: StoredMembership,
@@ -52,7 +52,7 @@ impl Applier {
         last_sender.send_replace(last);
         Applier {
             machine: Mutex::new(Some(machine)),
-            disk,
+            group,
             state_writer,
             packer: Packer::default(),
             last,
@@ -121,11 +121,13 @@ impl RaftStateMachine<Types> for Applier {
         let mut batch = Open::default();
         while let Some(entry) = entries.next().await {
             let (entry, responder) = entry?;
+            let (index, term) = (entry.log_id.index(), entry.log_id.committed_leader_id().term);
+            tracing::trace!(target: crate::STEPS, group = %self.group, index, term, "applied");
             let mut answer = None;
             match entry.payload {
                 Payload::Blank => {}
                 Payload::Normal(command) => {
-                    match self.machine().apply(entry.log_id.index(), &command.0, &mut batch.changes) {
+                    match self.machine().apply(index, &command.0, &mut batch.changes) {
                         Ok(applied) => answer = applied,
                         Err(why) => {
                             // The commands before the unreadable one have taken effect.
@@ -144,7 +146,7 @@ impl RaftStateMachine<Types> for Applier {
             batch.entries += 1;
             batch.answers.extend(responder.map(|responder| (responder, answer)));
             if batch.entries as usize >= BATCH_ENTRIES
-                || sum::is_common(entry.log_id.index())
+                || sum::is_common(index)
                 || batch.bytes + batch.changes.bytes() as u64 >= BATCH_BYTES
                 || batch.changes.as_slice().len() >= BATCH_CHANGES
             {
@@ -168,7 +170,7 @@ impl RaftStateMachine<Types> for Applier {
     async fn install_snapshot(&mut self, meta: &SnapshotMeta, snapshot: SnapshotFile) -> io::Result<()> {
         let installed = self.state_writer.install(snapshot).await?;
         let mut machine = self.machine.get_mut().unwrap().take().expect("no snapshot is being restored");
-        let restored = run_blocking(&*self.disk, move || {
+        let restored = spawn_blocking(move || {
             restore(&mut *machine, installed.pairs()?, installed.meta.last_log_id)?;
             Ok(machine)
         });
@@ -187,7 +189,7 @@ impl RaftStateMachine<Types> for Applier {
     async fn get_current_snapshot(&mut self) -> io::Result<Option<Snapshot>> {
         // At the start openraft only wants to know the position. Later it sends the file to a member.
         let snapshot = match self.state_writer.has_started() {
-            true => self.state_writer.sound_snapshot(&self.disk).await?,
+            true => self.state_writer.sound_snapshot().await?,
             false => self.state_writer.current_snapshot(),
         };
         Ok(snapshot.map(|snapshot| Snapshot { meta: snapshot.meta.clone(), snapshot }))

@@ -36,7 +36,7 @@ pub(crate) struct LaterSnapshot {
 /// A complete snapshot. It remains readable when a newer one has replaced it under its name.
 #[derive(Clone)]
 pub(crate) struct SnapshotFile {
-    file: Arc<dyn DiskFile>,
+    file: Arc<DiskFile>,
     pub(crate) path: PathBuf,
     pub(crate) len: u64,
     pub(crate) meta: SnapshotMeta,
@@ -58,13 +58,13 @@ impl SnapshotFile {
     }
 
     /// Opens a snapshot and checks every block of it.
-    pub(crate) fn open(disk: &dyn Disk, path: &Path, group: GroupId) -> io::Result<SnapshotFile> {
+    pub(crate) fn open(disk: &Disk, path: &Path, group: GroupId) -> io::Result<SnapshotFile> {
         let snapshot = SnapshotFile::open_head(disk, path, group)?;
         snapshot.verify().map(|()| snapshot)
     }
 
     /// Opens a snapshot and checks only its head.
-    pub(crate) fn open_head(disk: &dyn Disk, path: &Path, group: GroupId) -> io::Result<SnapshotFile> {
+    pub(crate) fn open_head(disk: &Disk, path: &Path, group: GroupId) -> io::Result<SnapshotFile> {
         let file = disk.open(path)?;
         let head = Blocks::new(file.clone())?.next().ok_or_else(|| malformed("empty snapshot"))??;
         Ok(SnapshotFile { len: file.len()?, file, path: path.to_owned(), meta: decode_head(head, group)? })
@@ -83,7 +83,7 @@ impl SnapshotFile {
 
     /// Writes a snapshot and makes it durable under its name.
     pub(crate) fn write(
-        disk: &dyn Disk,
+        disk: &Disk,
         dir: &Path,
         group: GroupId,
         meta: SnapshotMeta,
@@ -92,7 +92,7 @@ impl SnapshotFile {
         let path = SnapshotFile::path(dir, group);
         let temporary = path.with_extension("snapshot.new");
         let file = disk.create(&temporary)?;
-        let mut out = Writer { file: &*file, position: 0, crc: 0 };
+        let mut out = Writer { file: &file, position: 0, crc: 0 };
         out.block(&encode_head(&meta, group))?;
         let mut block = Vec::with_capacity(BLOCK_BYTES);
         for pair in pairs {
@@ -107,16 +107,15 @@ impl SnapshotFile {
             out.block(&block)?;
         }
         out.block(&[])?;
-        let (len, crc) = (out.position, out.crc);
+        let len = out.position;
         file.sync()?;
         disk.rename(&temporary, &path)?;
         disk.sync_dir(dir)?;
-        tracing::info!(%group, at = ?meta.last_log_id.map(|id| id.index()), bytes = len, crc, "snapshot written");
         Ok(SnapshotFile { file, path, len, meta })
     }
 
     /// Renames a received snapshot to the path of the group's snapshot, durably.
-    pub(crate) fn rename(mut self, disk: &dyn Disk, dir: &Path, group: GroupId) -> io::Result<SnapshotFile> {
+    pub(crate) fn rename(mut self, disk: &Disk, dir: &Path, group: GroupId) -> io::Result<SnapshotFile> {
         let path = SnapshotFile::path(dir, group);
         if self.path != path {
             disk.rename(&self.path, &path)?;
@@ -148,8 +147,8 @@ impl SnapshotFile {
 
 /// A snapshot that is being received. If it is dropped before the end, its file is deleted.
 pub(crate) struct IncomingSnapshot {
-    disk: Arc<dyn Disk>,
-    file: Arc<dyn DiskFile>,
+    disk: Arc<Disk>,
+    file: Arc<DiskFile>,
     path: PathBuf,
     group: GroupId,
     expected: u64,
@@ -160,7 +159,7 @@ pub(crate) struct IncomingSnapshot {
 impl IncomingSnapshot {
     /// Creates a file for `expected` bytes in `dir`; `number` distinguishes it from others of the group.
     pub(crate) fn create(
-        disk: Arc<dyn Disk>,
+        disk: Arc<Disk>,
         dir: &Path,
         group: GroupId,
         number: u64,
@@ -187,7 +186,7 @@ impl IncomingSnapshot {
             return Err(malformed("snapshot shorter than announced"));
         }
         self.file.sync()?;
-        let snapshot = SnapshotFile::open(&*self.disk, &self.path, self.group)?;
+        let snapshot = SnapshotFile::open(&self.disk, &self.path, self.group)?;
         self.finished = true;
         Ok(snapshot)
     }
@@ -220,7 +219,7 @@ impl<P: Iterator<Item = io::Result<(Bytes, Bytes)>>> Iterator for Either<P> {
 }
 
 struct Writer<'a> {
-    file: &'a dyn DiskFile,
+    file: &'a DiskFile,
     position: u64,
     crc: u32,
 }
@@ -240,7 +239,7 @@ impl Writer<'_> {
 
 /// The blocks of a file, with their CRCs checked; ends after the empty block.
 struct Blocks {
-    file: Arc<dyn DiskFile>,
+    file: Arc<DiskFile>,
     position: u64,
     len: u64,
     crc: u32,
@@ -248,7 +247,7 @@ struct Blocks {
 }
 
 impl Blocks {
-    fn new(file: Arc<dyn DiskFile>) -> io::Result<Blocks> {
+    fn new(file: Arc<DiskFile>) -> io::Result<Blocks> {
         let len = file.len()?;
         Ok(Blocks { file, position: 0, len, crc: 0, ended: false })
     }

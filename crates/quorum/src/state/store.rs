@@ -6,10 +6,13 @@
 #![allow(clippy::disallowed_methods, reason = "sled keeps real files")]
 
 use super::database::{self, Contents};
+use super::snapshot::SnapshotFile;
 use super::table::Table;
+use crate::convert::{log_id_from, stored_membership_from};
 use crate::disk::Disk;
 use crate::error::OpenError;
 use crate::message::Applied;
+use crate::types::SnapshotMeta;
 use bytes::Bytes;
 use milena_host::Instant;
 use milena_state_machine::{Change, GroupId};
@@ -36,7 +39,7 @@ const LONGEST_PAUSE: Duration = Duration::from_secs(1);
 
 /// The tables and the database of all groups.
 pub(crate) struct StateStore {
-    disk: Arc<dyn Disk>,
+    disk: Arc<Disk>,
     dir: PathBuf,
     identity: [u8; 16],
     cache_bytes: u64,
@@ -53,13 +56,13 @@ enum Database {
     Useless,
     /// For good: another node of this process may have opened it.
     Closed,
-    /// sled needs real files and threads. A simulated node starts as if its folder had been deleted.
-    Absent,
+    /// sled needs real files and threads, so a simulated node keeps each table in the format of a snapshot.
+    Simulated,
 }
 
 impl Database {
     fn open(
-        disk: &dyn Disk,
+        disk: &Disk,
         dir: &Path,
         identity: [u8; 16],
         cache_bytes: u64,
@@ -82,14 +85,14 @@ impl StateStore {
     /// Reads the database in `dir`, or creates one. A database that is damaged, or belongs to another log than
     /// `identity`, is renamed to `<dir>.broken-<n>`.
     pub(crate) fn open(
-        disk: Arc<dyn Disk>,
+        disk: Arc<Disk>,
         dir: &Path,
         identity: [u8; 16],
         cache_bytes: u64,
     ) -> Result<Arc<StateStore>, OpenError> {
         let (database, tables) = match milena_host::is_simulated() {
-            true => (Database::Absent, BTreeMap::new()),
-            false => Database::open(&*disk, dir, identity, cache_bytes)?,
+            true => (Database::Simulated, BTreeMap::new()),
+            false => Database::open(&disk, dir, identity, cache_bytes)?,
         };
         let tables = tables.into_iter().map(|(group, table)| (group, Arc::new(Mutex::new(table))));
         Ok(Arc::new(StateStore {
@@ -114,9 +117,16 @@ impl StateStore {
     }
 
     pub(crate) fn group(self: &Arc<Self>, group: GroupId) -> GroupState {
-        let table = Arc::clone(self.tables.lock().unwrap().entry(group).or_default());
+        let new = || Arc::new(Mutex::new(self.simulated_table(group).unwrap_or_default()));
+        let table = Arc::clone(self.tables.lock().unwrap().entry(group).or_insert_with(new));
         self.remember(group, &table.lock().unwrap());
         GroupState { store: Arc::clone(self), group, table }
+    }
+
+    fn simulated_table(&self, group: GroupId) -> Option<Table> {
+        let path = milena_host::is_simulated().then(|| SnapshotFile::path(&self.dir, group))?;
+        let file = SnapshotFile::open_head(&self.disk, &path, group).ok()?;
+        Table::of_pairs(file.pairs().ok()?, file.applied()).ok()
     }
 
     fn remember(&self, group: GroupId, table: &Table) {
@@ -127,26 +137,28 @@ impl StateStore {
         recent.push_front((last.index, table.sum()));
     }
 
-    /// Writes what the database lacks of `group`, or a new database with all groups.
-    fn write(&self, group: GroupId) -> io::Result<()> {
+    /// Writes what the database lacks of one group, or a new database with all groups.
+    fn write(&self, state: &GroupState) -> io::Result<()> {
         let mut database = self.database.lock().unwrap();
         let mut tables = self.tables.lock().unwrap().clone();
         let db = match &*database {
             Database::Open(db) => Some(db.clone()),
             Database::Useless => None,
-            Database::Absent => {
-                tables[&group].lock().unwrap().take_unstored();
-                return Ok(());
+            Database::Simulated => {
+                state.table.lock().unwrap().take_unstored();
+                self.disk.create_dir(&self.dir)?;
+                return state.write_to(&self.dir).map(drop);
             }
             Database::Closed => return Err(io::Error::other("applied state: the database is closed")),
         };
         *database = Database::Useless;
         let bytes: usize = tables.values().map(|table| table.lock().unwrap().bytes()).sum();
         let longest = SMALL_FILE_BYTES.max(MOST_GROWTH * bytes as u64);
-        self.disk.before_foreign_write()?;
+        #[cfg(test)]
+        tests::before_write(&self.disk)?;
         *database = Database::Open(without_panic(|| {
             let db = if let Some(db) = db.filter(|db| !db.size_on_disk().is_ok_and(|len| len > longest)) {
-                tables.retain(|other, _| *other == group);
+                tables.retain(|other, _| *other == state.group);
                 db
             } else {
                 tables.values().for_each(|table| table.lock().unwrap().lose_stored());
@@ -158,10 +170,7 @@ impl StateStore {
                 drop(table);
                 blocks.map_or(Ok(()), |blocks| database::write(&db, self.identity, group, blocks, head))?;
             }
-            // A simulation would wait for a real disk.
-            if self.disk.has_threads() {
-                db.flush()?;
-            }
+            db.flush()?;
             Ok(db)
         })?);
         Ok(())
@@ -217,6 +226,16 @@ impl GroupState {
         Ok(())
     }
 
+    /// Writes a snapshot of it into `dir`.
+    pub(crate) fn write_to(&self, dir: &Path) -> io::Result<SnapshotFile> {
+        let applied = self.applied();
+        let meta = SnapshotMeta {
+            last_log_id: applied.last.map(log_id_from),
+            last_membership: stored_membership_from(applied.membership_at, applied.membership)?,
+        };
+        SnapshotFile::write(&self.store.disk, dir, self.group, meta, self.pairs())
+    }
+
     /// About the length of a snapshot of the state.
     pub(crate) fn snapshot_bytes(&self) -> u64 {
         self.table.lock().unwrap().plain_bytes() as u64
@@ -234,10 +253,10 @@ impl GroupState {
             return Ok(());
         }
         let mut pause = Duration::ZERO;
-        let stored = self.store.disk.again_with_room(&mut || {
+        let stored = self.store.disk.again_with_room(|| {
             milena_host::waiting::sleep(pause);
             pause = (pause * 2).clamp(SHORTEST_PAUSE, LONGEST_PAUSE);
-            self.store.write(self.group)
+            self.store.write(self)
         });
         let is_lack = |it: &io::Error| matches!(Errno::from_io_error(it), Some(Errno::MFILE | Errno::NFILE));
         // Some of sled's errors lose their numbers.
@@ -281,20 +300,17 @@ fn set_aside(dir: &Path, reason: &io::Error) -> Result<(), OpenError> {
 }
 
 fn read_when_there_is_space(
-    disk: &dyn Disk,
+    disk: &Disk,
     dir: &Path,
     cache_bytes: u64,
     identity: [u8; 16],
 ) -> io::Result<(sled::Db, Contents)> {
-    let mut opened = None;
-    disk.again_with_room(&mut || {
-        disk.before_foreign_write()?;
+    disk.again_with_room(|| {
+        #[cfg(test)]
+        tests::before_write(disk)?;
         let db = without_panic(|| database::open(dir, cache_bytes))?;
-        let contents = without_panic(|| database::read(&db, identity))?;
-        opened = Some((db, contents));
-        Ok(())
-    })?;
-    Ok(opened.expect("opened, or failed"))
+        without_panic(|| database::read(&db, identity)).map(|contents| (db, contents))
+    })
 }
 
 /// sled panics on some damage instead of returning an error.

@@ -4,10 +4,11 @@ use super::packed::PackedChanges;
 use super::snapshot::SnapshotFile;
 use super::store::GroupState;
 use super::sum;
-use crate::convert::{log_id_to, meta_to, stored_membership_from};
-use crate::disk::{Disk, run_blocking};
+use crate::convert::{log_id_to, meta_to};
+use crate::disk::Disk;
 use crate::history::copies::Before;
 use crate::types::{LogId, SnapshotMeta};
+use milena_host::thread::spawn_blocking;
 use milena_host::waiting::{Bell, Receiver, Sender, channel};
 use milena_host::{Instant, clock, thread};
 use milena_state_machine::GroupId;
@@ -77,19 +78,17 @@ pub(crate) struct StateWriter {
     failure: Arc<Mutex<Option<String>>>,
     scale: Arc<AtomicU64>,
     has_started: AtomicBool,
-    /// Does the work on request, on a disk without threads.
-    #[cfg(any(test, feature = "simulation"))]
-    by_hand: Mutex<Option<Worker>>,
+    disk: Arc<Disk>,
 }
 
 /// The configuration of a [`StateWriter`].
 pub(crate) struct StateWriterSetup {
     pub group: GroupId,
-    pub disk: Arc<dyn Disk>,
+    pub disk: Arc<Disk>,
     /// Directory of the snapshot files.
     pub dir: PathBuf,
-    /// Directory for copies of a replaced state. A simulation has none: they need the real clock and real folders.
-    pub copies_dir: Option<PathBuf>,
+    /// Directory for copies of a replaced state.
+    pub copies_dir: PathBuf,
     pub state: GroupState,
     pub snapshot: Option<SnapshotFile>,
     /// A snapshot is due when either amount is reached since the last one.
@@ -113,12 +112,10 @@ impl StateWriter {
             since: Amount { bytes: 0, entries: 0 },
             changed_at: None,
             stored_at: Instant::now(),
-            gathers_for: MERGE_AFTER,
             is_urgent: Arc::default(),
         };
-        let state_writer = StateWriter {
+        StateWriter {
             jobs: Mutex::new(jobs),
-            unstarted: Mutex::default(),
             is_urgent: Arc::clone(&worker.is_urgent),
             queue: Arc::new(Semaphore::new(QUEUED_KIB)),
             current,
@@ -126,16 +123,9 @@ impl StateWriter {
             failure,
             scale,
             has_started: AtomicBool::new(false),
-            #[cfg(any(test, feature = "simulation"))]
-            by_hand: Mutex::default(),
-        };
-        #[cfg(any(test, feature = "simulation"))]
-        if !worker.setup.disk.has_threads() {
-            *state_writer.by_hand.lock().unwrap() = Some(Worker { gathers_for: Duration::ZERO, ..worker });
-            return state_writer;
+            disk: Arc::clone(&worker.setup.disk),
+            unstarted: Mutex::new(Some(worker)),
         }
-        *state_writer.unstarted.lock().unwrap() = Some(worker);
-        state_writer
     }
 
     /// Notes that the group has started. What the start has taken from snapshot and log is stored in the background.
@@ -150,14 +140,6 @@ impl StateWriter {
 
     pub(crate) fn has_started(&self) -> bool {
         self.has_started.load(Ordering::Acquire)
-    }
-
-    /// Does the waiting jobs, on a disk without threads.
-    #[cfg(any(test, feature = "simulation"))]
-    pub(crate) fn pump(&self) {
-        let mut by_hand = self.by_hand.lock().unwrap();
-        let worked = by_hand.as_mut().map_or(Ok(()), Worker::work_off);
-        worked.expect("only the log's disk fails");
     }
 
     /// Stores the changes of a batch in the background. Waits while too much is queued.
@@ -189,14 +171,14 @@ impl StateWriter {
     }
 
     /// The newest durable snapshot, verified. A damaged one is written again from the stored state.
-    pub(crate) async fn sound_snapshot(&self, disk: &Arc<dyn Disk>) -> io::Result<Option<SnapshotFile>> {
+    pub(crate) async fn sound_snapshot(&self) -> io::Result<Option<SnapshotFile>> {
         let Some(current) = self.current_snapshot() else { return Ok(None) };
-        let (file, files) = (current.clone(), Arc::clone(disk));
+        let (file, files) = (current.clone(), Arc::clone(&self.disk));
         let verify = move || match files.open(&file.path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Err(error),
             _ => file.verify(),
         };
-        let Err(error) = run_blocking(&**disk, verify).await? else { return Ok(Some(current)) };
+        let Err(error) = spawn_blocking(verify).await? else { return Ok(Some(current)) };
         tracing::warn!(path = %current.path.display(), %error, event = "disk", "a damaged snapshot is written again; check the disk");
         self.snapshot()?.await.map_err(|_| self.gone())?.map(Some)
     }
@@ -274,8 +256,6 @@ struct Worker {
     /// Since when sled lacks something.
     changed_at: Option<Instant>,
     stored_at: Instant,
-    /// See [`MERGE_AFTER`].
-    gathers_for: Duration,
     is_urgent: Arc<Bell>,
 }
 
@@ -332,15 +312,6 @@ impl Worker {
         Ok(None)
     }
 
-    #[cfg(any(test, feature = "simulation"))]
-    fn work_off(&mut self) -> io::Result<()> {
-        let mut next = self.received.try_recv().ok();
-        while let Some(job) = next {
-            next = self.act(job)?.or_else(|| self.received.try_recv().ok());
-        }
-        self.store()
-    }
-
     /// The next job; `None` when all handles are dropped. Stores the table in sled if that is due before.
     fn wait(&mut self) -> io::Result<Option<Job>> {
         if let Some(bytes) = self.setup.state.unstored_bytes() {
@@ -369,7 +340,7 @@ impl Worker {
         let mut batches = vec![batch];
         let mut permits = vec![permit];
         let mut other = None;
-        let until = Instant::now() + self.gathers_for;
+        let until = Instant::now() + MERGE_AFTER;
         while bytes < BATCH_BYTES && !batches.last().is_some_and(|it| sum::is_common(it.last.index())) {
             match self.received.try_recv() {
                 Err(TryRecvError::Empty) if Instant::now() < until => {
@@ -414,36 +385,26 @@ impl Worker {
     }
 
     fn write_state_to(&self, dir: &Path) -> io::Result<SnapshotFile> {
-        let applied = self.setup.state.applied();
-        let meta = SnapshotMeta {
-            last_log_id: applied.last.map(crate::convert::log_id_from),
-            last_membership: stored_membership_from(applied.membership_at, applied.membership)?,
-        };
         let StateWriterSetup { state, disk, group, .. } = &self.setup;
-        let mut written = None;
-        disk.again_with_room(&mut || {
-            written = Some(SnapshotFile::write(&**disk, dir, *group, meta.clone(), state.pairs())?);
-            Ok(())
-        })?;
-        Ok(written.expect("written, or failed"))
+        let written = disk.again_with_room(|| state.write_to(dir))?;
+        let at = written.meta.last_log_id.map(|id| id.index());
+        tracing::info!(%group, ?at, bytes = written.len, "snapshot written");
+        Ok(written)
     }
 
     /// Copies the state that a leader's snapshot will replace. That leader has purged the entries which could show
     /// whether this node is merely behind, or has another history.
     fn keep_aside(&self) -> io::Result<()> {
-        let (Some(data_dir), Some(last)) = (self.setup.copies_dir.clone(), self.setup.state.applied().last)
-        else {
-            return Ok(());
-        };
-        let (disk, group) = (self.setup.disk.clone(), self.setup.group);
-        let kept = Before::Snapshot.path(&data_dir, group, clock::wall());
+        let Some(last) = self.setup.state.applied().last else { return Ok(()) };
+        let StateWriterSetup { disk, group, copies_dir: data_dir, .. } = &self.setup;
+        let kept = Before::Snapshot.path(data_dir, *group, clock::wall());
         let dir = kept.join("raft");
-        disk.again_with_room(&mut || disk.create_dir(&dir).map(drop))?;
-        self.write_state_to(&dir).inspect_err(|_| drop(milena_log::fs::of_host().remove_dir_all(&kept)))?;
+        disk.create_dir(&dir)?;
+        self.write_state_to(&dir).inspect_err(|_| drop(disk.fs.remove_dir_all(&kept)))?;
         disk.sync_dir(&kept)?;
-        disk.sync_dir(&data_dir)?;
+        disk.sync_dir(data_dir)?;
         tracing::info!(%group, index = last.index, kept = %kept.display(), event = "quorum", "the leader's snapshot replaces the applied state; a copy is kept");
-        if let Err(error) = Before::Snapshot.delete_surplus(&data_dir, &kept) {
+        if let Err(error) = Before::Snapshot.delete_surplus(data_dir, &kept) {
             tracing::warn!(%group, %error, "earlier copy of the applied state not deleted");
         }
         Ok(())
@@ -452,7 +413,7 @@ impl Worker {
     fn install(&mut self, snapshot: SnapshotFile) -> io::Result<SnapshotFile> {
         self.keep_aside()?;
         let setup = &self.setup;
-        let snapshot = snapshot.rename(&*setup.disk, &setup.dir, setup.group)?;
+        let snapshot = snapshot.rename(&setup.disk, &setup.dir, setup.group)?;
         setup.state.replace(snapshot.pairs()?, snapshot.applied())?;
         self.adopt(snapshot)
     }

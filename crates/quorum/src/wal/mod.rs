@@ -56,7 +56,7 @@ pub struct Damage {
 pub(crate) type Done = Box<dyn FnOnce(io::Result<()>) + Send>;
 
 struct Shared {
-    disk: Arc<dyn Disk>,
+    disk: Arc<Disk>,
     dir: PathBuf,
     segment_bytes: u64,
     identity: [u8; 16],
@@ -70,20 +70,17 @@ struct Shared {
 pub(crate) struct Wal {
     shared: Arc<Shared>,
     writer: Mutex<Option<milena_host::thread::JoinHandle>>,
-    /// Writes on request, on a disk without threads.
-    #[cfg(any(test, feature = "simulation"))]
-    by_hand: Mutex<Option<writer::Writer>>,
 }
 
 impl Wal {
     /// Opens the log in `dir`, or prepares a new one; nothing is written before the first record. Damage is reported,
     /// never repaired by dropping records.
     pub(crate) fn open(
-        disk: Arc<dyn Disk>,
+        disk: Arc<Disk>,
         dir: &Path,
         segment_bytes: u64,
     ) -> Result<(Wal, Recovery), OpenError> {
-        let found = recovery::recover(&*disk, dir)?;
+        let found = recovery::recover(&disk, dir)?;
         let report = found.report.clone();
         let shared = Arc::new(Shared {
             disk,
@@ -94,35 +91,8 @@ impl Wal {
             state: Mutex::new(State::new(found)),
             wake: Condvar::default(),
         });
-        #[cfg(any(test, feature = "simulation"))]
-        if !shared.disk.has_threads() {
-            let by_hand = Mutex::new(Some(writer::Writer::new(shared.clone())));
-            return Ok((Wal { shared, writer: Mutex::default(), by_hand }, report));
-        }
         let writer = writer::spawn(shared.clone()).map_err(OpenError::io("start the writer of", dir))?;
-        let wal = Wal {
-            shared,
-            writer: Mutex::new(Some(writer)),
-            #[cfg(any(test, feature = "simulation"))]
-            by_hand: Mutex::default(),
-        };
-        Ok((wal, report))
-    }
-
-    /// Whether records wait for the writer.
-    #[cfg(any(test, feature = "simulation"))]
-    pub(crate) fn has_work(&self) -> bool {
-        !self.shared.lock().pending.is_empty()
-    }
-
-    /// Does the writer's work on a disk without threads: makes submitted records durable.
-    #[cfg(any(test, feature = "simulation"))]
-    pub(crate) fn pump(&self) {
-        let mut writer = self.by_hand.lock().unwrap();
-        while self.has_work() {
-            self.shared.lock().pending.opening = None;
-            writer.as_mut().expect("there is no thread").write_next();
-        }
+        Ok((Wal { shared, writer: Mutex::new(Some(writer)) }, report))
     }
 
     /// A random number from the creation of the log, with which other files refer to it.
@@ -228,7 +198,7 @@ impl Wal {
     ) -> io::Result<Vec<RawEntry>> {
         enum Source {
             Memory(Bytes),
-            File(Arc<dyn DiskFile>, u32),
+            File(Arc<DiskFile>, u32),
         }
         let mut wanted = Vec::new();
         {
@@ -283,7 +253,7 @@ impl Wal {
     /// Reads all segments, and returns the first damage.
     pub(crate) fn verify(&self) -> Option<OpenError> {
         let segments: Vec<u32> = self.shared.lock().segments.keys().copied().collect();
-        let damage = |it: &u32| recovery::verify(&*self.shared.disk, &self.shared.path(*it)).err();
+        let damage = |it: &u32| recovery::verify(&self.shared.disk, &self.shared.path(*it)).err();
         // A segment may be about to be created or deleted.
         let suspect = segments.iter().find(|it| damage(it).is_some())?;
         milena_host::waiting::sleep(std::time::Duration::from_secs(1));
@@ -362,7 +332,7 @@ impl Shared {
         segment_path(&self.dir, segment)
     }
 
-    fn handle(&self, segment: u32, slot: &mut Option<Arc<dyn DiskFile>>) -> io::Result<Arc<dyn DiskFile>> {
+    fn handle(&self, segment: u32, slot: &mut Option<Arc<DiskFile>>) -> io::Result<Arc<DiskFile>> {
         if slot.is_none() {
             *slot = Some(self.disk.open(&self.path(segment))?);
         }

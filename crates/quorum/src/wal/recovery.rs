@@ -7,7 +7,7 @@
 use super::group_log::{GroupLog, Position, Slot, StoredVote};
 use super::record::{self, FORMAT, Found, HEADER, Kind, MAGIC, SegmentHead};
 use super::{Damage, end_mark, segment_path};
-use crate::disk::{Disk, DiskFile, read_all};
+use crate::disk::{Disk, DiskFile};
 use crate::error::OpenError;
 use std::collections::BTreeMap;
 use std::io;
@@ -33,14 +33,14 @@ pub struct Recovery {
 pub(super) struct Recovered {
     pub identity: [u8; 16],
     pub groups: BTreeMap<u8, GroupLog>,
-    pub segments: BTreeMap<u32, Option<Arc<dyn DiskFile>>>,
+    pub segments: BTreeMap<u32, Option<Arc<DiskFile>>>,
     pub segment: u32,
     pub position: u64,
     pub crc: u32,
     pub report: Recovery,
 }
 
-pub(super) fn recover(disk: &dyn Disk, dir: &Path) -> Result<Recovered, OpenError> {
+pub(super) fn recover(disk: &Disk, dir: &Path) -> Result<Recovered, OpenError> {
     let (stale, numbers) = find_segments(disk, dir)?;
     let mark = end_mark::read(dir);
     if let Some((segment, _)) = mark.filter(|(segment, _)| Some(segment) > numbers.last()) {
@@ -79,7 +79,7 @@ pub(super) fn recover(disk: &dyn Disk, dir: &Path) -> Result<Recovered, OpenErro
             ));
         }
         if is_last && end < len {
-            let bytes = read_all(&*file).map_err(OpenError::io("read", &path))?;
+            let bytes = file.read_all().map_err(OpenError::io("read", &path))?;
             replay.check_torn(&path, &bytes, end)?;
             replay.report.torn_bytes = (len - end) as u64;
             tracing::warn!(
@@ -93,7 +93,7 @@ pub(super) fn recover(disk: &dyn Disk, dir: &Path) -> Result<Recovered, OpenErro
         // A killed process may have left its last write in the page cache, and openraft counts the whole log as durable.
         // If its flush has failed, no other stores those pages. A failure that nobody has seen comes at the first attempt.
         if is_last && mark != Some((*number, len as u64)) {
-            let rewrite = || write_again(&*file, replay.durable..end);
+            let rewrite = || write_again(&file, replay.durable..end);
             rewrite().or_else(|_| rewrite()).map_err(OpenError::io("flush", &path))?;
             disk.sync_dir(dir).map_err(OpenError::io("flush", dir))?;
         }
@@ -107,7 +107,7 @@ pub(super) fn recover(disk: &dyn Disk, dir: &Path) -> Result<Recovered, OpenErro
     Ok(recovered)
 }
 
-fn write_again(file: &dyn DiskFile, bytes: Range<usize>) -> io::Result<()> {
+fn write_again(file: &DiskFile, bytes: Range<usize>) -> io::Result<()> {
     let mut content = vec![0; bytes.len()];
     let len = file.read_at(bytes.start as u64, &mut content)?;
     file.write_at(bytes.start as u64, &content[..len])?;
@@ -116,7 +116,7 @@ fn write_again(file: &dyn DiskFile, bytes: Range<usize>) -> io::Result<()> {
 
 /// Deletes the segments before a gap, which a crash left while they were being deleted. If the rest of the log lacks
 /// committed entries, the gap is a lost file instead.
-fn delete_stale(disk: &dyn Disk, dir: &Path, stale: &[u32], rest: &Recovered) -> Result<(), OpenError> {
+fn delete_stale(disk: &Disk, dir: &Path, stale: &[u32], rest: &Recovered) -> Result<(), OpenError> {
     if let Some(before) = stale.last()
         && rest.groups.values().any(|log| log.committed > log.last())
     {
@@ -127,7 +127,7 @@ fn delete_stale(disk: &dyn Disk, dir: &Path, stale: &[u32], rest: &Recovered) ->
 }
 
 /// The segments before the last gap in their numbers, and those after it. Unfinished new segments are deleted.
-fn find_segments(disk: &dyn Disk, dir: &Path) -> Result<(Vec<u32>, Vec<u32>), OpenError> {
+fn find_segments(disk: &Disk, dir: &Path) -> Result<(Vec<u32>, Vec<u32>), OpenError> {
     let mut numbers = Vec::new();
     for path in disk.list(dir).map_err(OpenError::io("list", dir))? {
         let number = path.file_stem().and_then(|stem| stem.to_str()).and_then(|stem| stem.parse().ok());
@@ -146,14 +146,14 @@ fn find_segments(disk: &dyn Disk, dir: &Path) -> Result<(Vec<u32>, Vec<u32>), Op
 /// reading from the page cache.
 #[derive(Default)]
 struct Window {
-    file: Option<Arc<dyn DiskFile>>,
+    file: Option<Arc<DiskFile>>,
     start: usize,
     buffer: Vec<u8>,
     filled: usize,
 }
 
 impl Window {
-    fn open(&mut self, file: Arc<dyn DiskFile>) {
+    fn open(&mut self, file: Arc<DiskFile>) {
         (self.file, self.start, self.filled) = (Some(file), 0, 0);
     }
 
@@ -287,7 +287,7 @@ impl Replay {
         self,
         dir: &Path,
         segment: u32,
-        segments: BTreeMap<u32, Option<Arc<dyn DiskFile>>>,
+        segments: BTreeMap<u32, Option<Arc<DiskFile>>>,
     ) -> Result<Recovered, OpenError> {
         for (group, log) in &self.groups {
             let next = log.purged.map_or(0, |purged| purged.index + 1);
@@ -313,8 +313,8 @@ impl Replay {
 }
 
 /// Checks the records of a segment that may be growing.
-pub(super) fn verify(disk: &dyn Disk, path: &Path) -> Result<(), OpenError> {
-    let bytes = disk.open(path).and_then(|file| read_all(&*file)).map_err(OpenError::io("read", path))?;
+pub(super) fn verify(disk: &Disk, path: &Path) -> Result<(), OpenError> {
+    let bytes = disk.open(path).and_then(|file| file.read_all()).map_err(OpenError::io("read", path))?;
     let mut end = 0;
     while let Some(found) = record::decode(&bytes[end..]) {
         end += found.size();

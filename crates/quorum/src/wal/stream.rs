@@ -57,7 +57,7 @@ pub(super) struct State {
     pub position: u64,
     pub crc: u32,
     /// Segments that exist, with a handle where one is open.
-    pub segments: BTreeMap<u32, Option<Arc<dyn DiskFile>>>,
+    pub segments: BTreeMap<u32, Option<Arc<DiskFile>>>,
     /// Segment and position up to which the submitted records are in the files.
     pub written: (u32, u64),
     pub failed: Option<String>,

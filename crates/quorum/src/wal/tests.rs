@@ -2,7 +2,9 @@
 
 use super::record::Kind;
 use super::*;
-use crate::sim_disk::{Fault, SimDisk};
+use crate::test_disk::{self, FULL, POWER_LOSS, after_power_loss, failing, memory_with};
+use milena_log::FileSystem;
+use milena_log::fs::{Fault, MemoryFs};
 use proptest::prelude::*;
 use std::collections::BTreeMap;
 use std::sync::mpsc;
@@ -11,8 +13,8 @@ const DIR: &str = "/raft";
 /// Small, so that a few records span several segments.
 const SEGMENT: u64 = 700;
 
-fn open(disk: &SimDisk) -> Result<(Wal, Recovery), OpenError> {
-    Wal::open(Arc::new(disk.clone()), Path::new(DIR), SEGMENT)
+fn open(disk: &MemoryFs) -> Result<(Wal, Recovery), OpenError> {
+    Wal::open(test_disk::disk(disk), Path::new(DIR), SEGMENT)
 }
 
 fn path(segment: u32) -> PathBuf {
@@ -184,10 +186,10 @@ type States = Vec<(usize, Model)>;
 
 /// Runs the steps until the disk fails, in bursts without waiting in between. Returns the states of the log, and the
 /// last acknowledged step.
-fn run(disk: &SimDisk, start: Model, steps: &[Step], burst: usize) -> (States, Option<usize>) {
+fn run(disk: Arc<Disk>, start: Model, steps: &[Step], burst: usize) -> (States, Option<usize>) {
     let mut states = vec![(0, start.clone())];
     let acknowledged = Acknowledged::new();
-    let Ok((wal, _)) = open(disk) else {
+    let Ok((wal, _)) = Wal::open(disk, Path::new(DIR), SEGMENT) else {
         return (states, None);
     };
     let mut model = start;
@@ -248,10 +250,11 @@ fn without_waiting_votes(mut model: Model) -> Model {
 /// After a fault at any operation and the loss of any unflushed sector, the log must be a prefix of what was submitted
 /// and hold everything that was acknowledged.
 fn check_fault(steps: &[Step], burst: usize, at: u64, fault: Fault, luck: u64) -> bool {
-    let disk = SimDisk::default().taking_sectors(burst.is_multiple_of(2)).with_fault(at, fault);
-    let (states, acknowledged) = run(&disk, Model::default(), steps, burst);
+    let disk = memory_with(DIR);
+    disk.take_direct_writes(burst.is_multiple_of(2));
+    let (states, acknowledged) = run(failing(&disk, at, fault), Model::default(), steps, burst);
     let mut random = luck.wrapping_mul(2).wrapping_add(1);
-    let after = disk.after_power_loss(|| {
+    let after = after_power_loss(&disk, || {
         random = random.wrapping_mul(6364136223846793005).wrapping_add(1442695040888963407);
         luck == 1 || (luck != 0 && random >> 63 == 1)
     });
@@ -268,14 +271,14 @@ fn check_fault(steps: &[Step], burst: usize, at: u64, fault: Fault, luck: u64) -
     // The log accepts further entries.
     let go_on = [Step::Append { group: 0, count: 2, size: 10 }, Step::Vote { group: 1, committed: false }];
     let go_on: Vec<Step> = steps.iter().map(|_| Step::Commit { group: 0 }).chain(go_on).collect();
-    let (states, acknowledged) = run(&after, found, &go_on, 1);
+    let (states, acknowledged) = run(test_disk::disk(&after), found, &go_on, 1);
     assert_eq!(acknowledged, Some(go_on.len() - 1), "fault at operation {at}");
     let (wal, _) = open(&after).expect("sound");
     let (_, want) = states.into_iter().next_back().expect("it began with one");
     let want = want.without_traces();
     assert_eq!(without_waiting_votes(Model::read(&wal)), want);
     wal.close();
-    disk.tripped()
+    disk.has_failed()
 }
 
 /// Its first segment is deleted by then, so that its oldest entry on the disk is not the first one after the purge.
@@ -287,7 +290,7 @@ fn log_cut_back_to_its_purged_position_goes_on_after_a_restart() {
         Step::Purge { group: 0, share: 3 },
         Step::Truncate { group: 0, keep: 0 },
     ];
-    let operations = (0..60).take_while(|at| check_fault(&steps, 1, *at, Fault::Full, 5));
+    let operations = (0..60).take_while(|at| check_fault(&steps, 1, *at, FULL, 5));
     assert!(operations.count() > 16);
 }
 
@@ -297,7 +300,7 @@ proptest! {
     #[test]
     fn crash_at_any_operation_keeps_what_was_acknowledged(steps in steps(), burst in 1..5usize, luck in 0..9u64) {
         for at in 0.. {
-            if !check_fault(&steps, burst, at, Fault::PowerLoss, luck) {
+            if !check_fault(&steps, burst, at, POWER_LOSS, luck) {
                 break;
             }
         }
@@ -305,7 +308,7 @@ proptest! {
 
     #[test]
     fn full_disk_and_failed_flush_lose_nothing_acknowledged(steps in steps(), burst in 1..5usize, luck in 0..9u64) {
-        for fault in [Fault::Full, Fault::FlushFails] {
+        for fault in [FULL, Fault::WriteBack] {
             for at in 0..60 {
                 if !check_fault(&steps, burst, at, fault, luck) {
                     break;
@@ -334,10 +337,10 @@ proptest! {
 }
 
 /// Ten entries of 20 bytes, each flushed separately.
-fn ten_entries() -> SimDisk {
-    let disk = SimDisk::default();
+fn ten_entries() -> MemoryFs {
+    let disk = memory_with(DIR);
     let steps = vec![Step::Append { group: 0, count: 1, size: 20 }; 10];
-    let (_, acknowledged) = run(&disk, Model::default(), &steps, 1);
+    let (_, acknowledged) = run(test_disk::disk(&disk), Model::default(), &steps, 1);
     assert_eq!(acknowledged, Some(9));
     disk
 }
@@ -347,14 +350,14 @@ fn flipped_bit_is_reported_and_never_cut() {
     let disk = ten_entries();
     let last = wal_of(&disk).shared.lock().segment;
     for segment in 1..=last {
-        let contents = disk.contents(&path(segment));
+        let contents = disk.content(&path(segment)).unwrap();
         let records = record_starts(&contents);
         // Damage in the very last write looks like a write that was never completed.
         let final_record = record::decode(&contents[records[records.len() - 1]..]).expect("sound");
         let end = if segment == last { final_record.durable as usize } else { contents.len() };
         for byte in (0..end).step_by(7) {
-            let damaged = disk.after_power_loss(|| true);
-            damaged.flip(&path(segment), byte, (byte % 8) as u8);
+            let damaged = after_power_loss(&disk, || true);
+            damaged.flip(&path(segment), byte, 1 << (byte % 8));
             let record = *records.iter().rfind(|start| **start <= byte).expect("the first starts at 0");
             match open(&damaged).map(drop) {
                 Err(OpenError::Damaged(damage)) => {
@@ -362,7 +365,7 @@ fn flipped_bit_is_reported_and_never_cut() {
                 }
                 other => panic!("segment {segment} byte {byte}: {other:?}"),
             }
-            assert_eq!(damaged.contents(&path(segment)).len(), contents.len());
+            assert_eq!(damaged.content(&path(segment)).unwrap().len(), contents.len());
         }
     }
 }
@@ -370,12 +373,12 @@ fn flipped_bit_is_reported_and_never_cut() {
 #[test]
 fn log_of_a_later_format_is_told_apart_from_damage_and_stays_as_it_is() {
     let disk = ten_entries();
-    let mut contents = disk.contents(&path(1));
+    let mut contents = disk.content(&path(1)).unwrap();
     let head = record::decode(&contents).expect("sound");
     contents[HEADER..][..2].copy_from_slice(&9u16.to_le_bytes());
     let crc = crc32c(&contents[4..head.size()]);
     contents[..4].copy_from_slice(&crc.to_le_bytes());
-    disk.overwrite(&path(1), contents.clone());
+    disk.edit(&path(1), |it| *it = contents.clone());
     match open(&disk).map(drop) {
         Err(error @ OpenError::LaterFormat { .. }) => assert_eq!(
             error.to_string(),
@@ -383,21 +386,21 @@ fn log_of_a_later_format_is_told_apart_from_damage_and_stays_as_it_is() {
         ),
         other => panic!("{other:?}"),
     }
-    assert_eq!(disk.contents(&path(1)), contents);
+    assert_eq!(disk.content(&path(1)).unwrap(), contents);
 }
 
 #[test]
 fn torn_tail_is_cut_and_counted() {
     let disk = ten_entries();
     let last = wal_of(&disk).shared.lock().segment;
-    let contents = disk.contents(&path(last));
+    let contents = disk.content(&path(last)).unwrap();
     let tail = *record_starts(&contents).last().expect("there are some");
     for keep in tail + 1..contents.len() {
-        let torn = disk.after_power_loss(|| true);
-        torn.overwrite(&path(last), contents[..keep].to_vec());
+        let torn = after_power_loss(&disk, || true);
+        torn.edit(&path(last), |it| *it = contents[..keep].to_vec());
         let (wal, report) = open(&torn).expect("a torn tail is no damage");
         assert_eq!(report.torn_bytes, (keep - tail) as u64);
-        assert_eq!(torn.contents(&path(last)).len(), tail);
+        assert_eq!(torn.content(&path(last)).unwrap().len(), tail);
         wal.close();
     }
 }
@@ -406,45 +409,46 @@ fn torn_tail_is_cut_and_counted() {
 fn segments_before_a_deleted_one_stay() {
     // The later segments continue the first group, or hold only another one.
     for group in [0, 1] {
-        let disk = SimDisk::default();
+        let disk = memory_with(DIR);
         let mut steps = vec![Step::Append { group: 0, count: 1, size: 20 }, Step::Commit { group: 0 }];
         steps.extend(vec![Step::Append { group, count: 1, size: 200 }; 9]);
-        run(&disk, Model::default(), &steps, 1);
+        run(test_disk::disk(&disk), Model::default(), &steps, 1);
         let wal = wal_of(&disk);
         wal.cut(1, Cut::InSnapshot { upto: Position { term: 9, index: 9 } }).unwrap();
         wal.close();
-        let first = disk.contents(&path(1));
-        disk.remove(&path(2)).unwrap();
+        let first = disk.content(&path(1)).unwrap();
+        disk.remove_file(&path(2)).unwrap();
         assert!(matches!(open(&disk).map(drop), Err(OpenError::Damaged(_))), "{group}");
-        assert_eq!(disk.contents(&path(1)), first);
+        assert_eq!(disk.content(&path(1)).unwrap(), first);
     }
 }
 
 #[test]
 fn what_a_killed_process_left_unflushed_is_durable_after_the_start() {
-    let (whole, disk) = (ten_entries(), SimDisk::default());
-    for file in whole.list(Path::new(DIR)).unwrap() {
-        let copy = disk.create(&file).unwrap();
-        copy.write_at(0, &whole.contents(&file)).unwrap();
+    let (whole, disk) = (ten_entries(), memory_with(DIR));
+    for file in test_disk::disk(&whole).list(Path::new(DIR)).unwrap() {
+        let copy = test_disk::disk(&disk).create(&file).unwrap();
+        copy.write_at(0, &whole.content(&file).unwrap()).unwrap();
         if file == path(1) {
             copy.sync().unwrap();
         }
     }
     assert_eq!(wal_of(&disk).positions(0).len, 10);
-    assert_eq!(wal_of(&disk.after_power_loss(|| false)).positions(0).len, 10);
+    assert_eq!(wal_of(&after_power_loss(&disk, || false)).positions(0).len, 10);
 }
 
 #[test]
 fn what_a_failed_flush_has_dropped_is_durable_after_the_next_start() {
     let disk = ten_entries();
     let wal = wal_of(&disk);
-    let (disk, (done, result)) = (disk.with_fault(1, Fault::FlushFails), mpsc::channel());
+    let (done, result) = mpsc::channel();
+    disk.fail_at(1, Fault::WriteBack);
     let vote = StoredVote { term: 9, node: 2, committed: false };
     wal.save_vote(0, vote, Box::new(move |it| done.send(it.is_ok()).unwrap())).unwrap();
     assert_eq!(result.recv(), Ok(false));
     wal.close();
     assert_eq!(wal_of(&disk).positions(0).vote, Some(vote));
-    assert_eq!(wal_of(&disk.after_power_loss(|| false)).positions(0).vote, Some(vote));
+    assert_eq!(wal_of(&after_power_loss(&disk, || false)).positions(0).vote, Some(vote));
 }
 
 #[test]
@@ -464,8 +468,8 @@ fn committed_entry_is_not_truncated() {
 fn missing_middle_segment_is_damage() {
     let disk = ten_entries();
     // The file of another segment of the same log is in its place.
-    let other = disk.contents(&path(1));
-    disk.overwrite(&path(2), other);
+    let other = disk.content(&path(1)).unwrap();
+    disk.edit(&path(2), |it| *it = other);
     match open(&disk).map(drop) {
         Err(OpenError::Damaged(damage)) => assert_eq!((damage.file, damage.position), (path(2), 0)),
         other => panic!("{other:?}"),
@@ -474,13 +478,13 @@ fn missing_middle_segment_is_damage() {
 
 #[test]
 fn purged_segments_are_deleted_and_votes_survive_that() {
-    let disk = SimDisk::default();
+    let disk = memory_with(DIR);
     let mut steps = vec![Step::Vote { group: 1, committed: true }];
     steps.extend(vec![Step::Append { group: 0, count: 1, size: 100 }; 40]);
     steps.push(Step::Purge { group: 0, share: 9 });
     steps.push(Step::Append { group: 0, count: 1, size: 100 });
-    let (states, _) = run(&disk, Model::default(), &steps, 1);
-    let left = disk.list(Path::new(DIR)).unwrap();
+    let (states, _) = run(test_disk::disk(&disk), Model::default(), &steps, 1);
+    let left = test_disk::disk(&disk).list(Path::new(DIR)).unwrap();
     assert!(left.len() <= 3, "{left:?}");
     let (wal, _) = open(&disk).unwrap();
     assert_eq!(without_waiting_votes(Model::read(&wal)), states.last().unwrap().1);
@@ -502,7 +506,7 @@ fn entries_out_of_memory_are_read_from_their_file() {
 
 #[test]
 fn entries_that_do_not_follow_are_refused_and_the_log_goes_on() {
-    let disk = SimDisk::default();
+    let disk = memory_with(DIR);
     let wal = wal_of(&disk);
     let entry =
         |index, term| RawEntry { kind: Kind::Command, index, term, payload: Bytes::from_static(b"it") };
@@ -521,7 +525,7 @@ fn entries_that_do_not_follow_are_refused_and_the_log_goes_on() {
     assert_eq!(wal_of(&disk).positions(0).last, Some(Position { term: 3, index: 10 }));
 }
 
-fn wal_of(disk: &SimDisk) -> Wal {
+fn wal_of(disk: &MemoryFs) -> Wal {
     open(disk).expect("sound").0
 }
 

@@ -2,7 +2,7 @@
 
 use super::stream::{Batch, Chunk, State};
 use super::{CACHE_BYTES, Shared, copy};
-use crate::disk::{DiskFile, SECTOR, read_all};
+use crate::disk::{DiskFile, SECTOR};
 use milena_bug_switches::{Bug, is_on};
 use milena_host::Instant;
 use milena_host::{critical, thread};
@@ -15,23 +15,20 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Starts the writer of a log; it ends when the log is closed.
 pub(super) fn spawn(shared: Arc<Shared>) -> io::Result<thread::JoinHandle> {
-    let write = critical::thread("Raft log writer", move || Writer::new(shared).run());
+    let write =
+        critical::thread("Raft log writer", move || Writer { shared, file: None, direct: None }.run());
     thread::spawn_with_stack("raft-log", 256 << 10, Box::new(write))
 }
 
-pub(super) struct Writer {
+struct Writer {
     shared: Arc<Shared>,
     /// The segment being written, once it is open.
-    file: Option<(u32, Arc<dyn DiskFile>)>,
+    file: Option<(u32, Arc<DiskFile>)>,
     /// The segment of `file`, for direct writes, if the disk takes them.
-    direct: Option<Arc<dyn DiskFile>>,
+    direct: Option<Arc<DiskFile>>,
 }
 
 impl Writer {
-    pub(super) fn new(shared: Arc<Shared>) -> Self {
-        Writer { shared, file: None, direct: None }
-    }
-
     fn run(mut self) {
         let (mut checked, mut is_open) = (Instant::now(), true);
         while is_open {
@@ -52,7 +49,7 @@ impl Writer {
         for (segment, file) in segments {
             let path = self.shared.path(segment);
             if let Some(file) = file.filter(|_| !present.contains(&path)) {
-                self.create(segment, &read_all(&*file)?)?;
+                self.create(segment, &file.read_all()?)?;
                 tracing::warn!(segment = %path.display(), event = "disk", "a deleted file of the raft log was written again");
             }
         }
@@ -60,7 +57,7 @@ impl Writer {
     }
 
     /// Waits up to [`CHECK_INTERVAL`] for a batch and makes it durable. `false` if the log is closed and empty.
-    pub(super) fn write_next(&mut self) -> bool {
+    fn write_next(&mut self) -> bool {
         let (batch, end, keep_from, already_failed) = {
             let is_idle = |it: &mut State| it.pending.is_empty() && !it.closing;
             let mut state = self.shared.wake.wait_while(&self.shared.state, CHECK_INTERVAL, is_idle);
@@ -138,7 +135,7 @@ impl Writer {
             let file = self.direct.clone().filter(|_| is_whole).unwrap_or(file);
             // A flush that fails on a full disk may have dropped pages, so the chunk is written again before the next
             // flush. Everything before the chunk was already durable.
-            self.shared.disk.again_with_room(&mut || {
+            self.shared.disk.again_with_room(|| {
                 file.write_at(chunk.start, &chunk.bytes)?;
                 if is_on(Bug::SkipRaftLogSync) { Ok(()) } else { file.sync() }
             })?;
@@ -153,7 +150,7 @@ impl Writer {
         let path = shared.path(segment);
         let temporary = path.with_extension("new");
         let mut created = None;
-        shared.disk.again_with_room(&mut || {
+        shared.disk.again_with_room(|| {
             let file = shared.disk.create(&temporary)?;
             file.write_at(0, bytes)?;
             file.sync()?;
@@ -161,13 +158,13 @@ impl Writer {
             Ok(())
         })?;
         let file = created.expect("created, or failed");
-        shared.disk.again_with_room(&mut || shared.disk.rename(&temporary, &path))?;
+        shared.disk.again_with_room(|| shared.disk.rename(&temporary, &path))?;
         shared.lock().segments.insert(segment, Some(file.clone()));
         (self.file, self.direct) = (Some((segment, file)), shared.disk.open_direct(&path));
-        shared.disk.again_with_room(&mut || shared.disk.sync_dir(&shared.dir))
+        shared.disk.again_with_room(|| shared.disk.sync_dir(&shared.dir))
     }
 
-    fn current(&mut self, segment: u32) -> io::Result<Arc<dyn DiskFile>> {
+    fn current(&mut self, segment: u32) -> io::Result<Arc<DiskFile>> {
         if let Some((open, file)) = &self.file
             && *open == segment
         {

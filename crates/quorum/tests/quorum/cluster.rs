@@ -360,12 +360,30 @@ async fn evidence_of_death_elects_the_chosen_successor() {
         cluster.switch.cut(dead);
         let survivors: Vec<NodeId> = cluster.voters.iter().copied().filter(|id| *id != dead).collect();
         let successor = survivors[0];
-        // The successor last: the others must have given up the old leader before it asks for their votes.
-        for id in survivors.into_iter().rev() {
-            cluster.group(id).leader_died(dead, successor).await.unwrap();
-        }
+        // The other voter has not learnt of the death yet.
+        assert!(cluster.group(successor).leader_died(dead, 0));
         assert_eq!(cluster.leader().await, successor);
         cluster.put_all(10..11).await;
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn leader_whose_handover_has_reached_no_voter_campaigns_again() {
+    within_a_minute(async {
+        let timers = Timers { heartbeat_ms: 100, election_min_ms: 1500, election_max_ms: 3000 };
+        let cluster = Cluster::with_timers(1..=2, timers).await;
+        cluster.wait_applied_by_all(cluster.put_all(0..1).await).await;
+        let leader = cluster.leader().await;
+        let (other, term) = (NodeId(3 - leader.0), cluster.group(leader).status().term);
+        cluster.switch.cut(other);
+        // The other voter lacks this entry, so it cannot be elected.
+        let _ = cluster.group(leader).propose(put("key", "value")).now_or_never();
+        cluster.group(leader).transfer_leadership(other).await.unwrap();
+        cluster.group(leader).leader().wait_for(|it| !it.is_self).await.unwrap();
+        cluster.switch.heal(other);
+        cluster.put_all(1..2).await;
+        assert!(cluster.group(leader).status().term > term);
     })
     .await;
 }

@@ -74,7 +74,8 @@ impl DataDir {
             debug!(dir = %self.root().display(), has_room, "no journal yet");
             return Ok(());
         }
-        self.storage.begin_journal(self.root(), FILE_BYTES, u64::from_be_bytes(milena_random::bytes()))?;
+        let salt = u64::from_be_bytes(milena_random::bytes());
+        self.storage.begin_journal(self.root(), milena_host::shortened(FILE_BYTES), salt)?;
         if self.storage.has_journal() {
             info!(dir = %self.root().display(), "journal created");
         }

@@ -10,19 +10,17 @@
 mod member;
 mod oracle;
 mod rest;
-mod second_mode;
 mod term;
 
 use std::collections::BTreeMap;
 
 use milena_group::{Event, Groups, Now, Reply, RequestId, Settings};
 
+use crate::Incidents;
 use crate::promise::broken_promise;
 use crate::random::Random;
-use crate::{Incidents, Mode};
 use member::Member;
 use oracle::Oracle;
-use second_mode::SecondMode;
 use term::{Outcomes, Term};
 
 /// Steps of a run, enough for every mistake that is known.
@@ -50,8 +48,6 @@ pub struct Outcome {
     pub refused: usize,
     /// Offsets that were read back.
     pub read: usize,
-    /// Hash over every event of the quorum, in the second mode.
-    pub trace_hash: u64,
     /// What befell the group.
     pub incidents: Incidents,
     /// The promise that was broken.
@@ -60,8 +56,8 @@ pub struct Outcome {
 
 /// Runs `steps` under the seed, then heals everything and waits until it has come to rest. So many faults of the
 /// group happens as `incidents` say.
-pub fn run(seed: u64, steps: usize, mode: Mode, incidents: Incidents) -> Outcome {
-    let mut world = World::new(seed, mode);
+pub fn run(seed: u64, steps: usize, incidents: Incidents) -> Outcome {
+    let mut world = World::new(seed);
     world.incidents = incidents;
     let violation = broken_promise(|| {
         world.begin();
@@ -69,9 +65,8 @@ pub fn run(seed: u64, steps: usize, mode: Mode, incidents: Incidents) -> Outcome
         world.come_to_rest();
     });
     let Oracle { committed, refused, read, .. } = world.oracle;
-    let trace_hash = world.second.as_ref().map_or(0, SecondMode::hash);
     let (generations, incidents) = (world.oracle.generations(), world.incidents);
-    Outcome { generations, committed, refused, read, trace_hash, incidents, violation }
+    Outcome { generations, committed, refused, read, incidents, violation }
 }
 
 /// What travels.
@@ -102,13 +97,11 @@ struct World {
     oracle: Oracle,
     /// Whether messages are lost.
     is_rough: bool,
-    /// What takes the log's place in the second mode.
-    second: Option<SecondMode>,
     incidents: Incidents,
 }
 
 impl World {
-    fn new(seed: u64, mode: Mode) -> Self {
+    fn new(seed: u64) -> Self {
         let mut random = Random::new(seed, 11);
         let settings = Settings {
             initial_rebalance_delay_ms: 500,
@@ -134,19 +127,14 @@ impl World {
             next_offset: 0,
             oracle: Oracle::default(),
             is_rough: true,
-            second: SecondMode::new(seed, mode),
             incidents: Incidents::default(),
         }
     }
 
     /// The first coordinator, the group, and its members.
     fn begin(&mut self) {
-        if self.second.is_some() {
-            self.found_on_nodes();
-        } else {
-            self.terms.push(Term::new(1, 0, self.now, self.groups.clone(), self.settings.clone()));
-            self.found();
-        }
+        self.terms.push(Term::new(1, self.now, self.groups.clone(), self.settings.clone()));
+        self.found();
         (0..MEMBERS).for_each(|_| self.start_member());
     }
 
@@ -180,7 +168,6 @@ impl World {
                 let member = self.some_member();
                 self.go_on(member);
             }
-            640..850 if self.second.is_some() => self.pass(1),
             640..850 => self.commit(),
             850..870 => {
                 let member = self.some_member();
@@ -196,20 +183,17 @@ impl World {
                     self.time_out();
                 }
             }
-            900..915 if self.second.is_some() => self.inject_fault(),
             900..915 => {
                 if self.happens(|| "another node coordinates".to_owned()) {
                     self.fail_over();
                 }
             }
-            915..935 if self.second.is_some() => self.pass(1),
             915..935 => {
                 if self.happens(|| "a coordinator learns that it was deposed".to_owned()) {
                     self.depose();
                 }
             }
             935..945 => self.commit_as_administrator(),
-            945..955 if self.second.is_some() => self.read_on_nodes(),
             945..955 => self.read(),
             _ => {
                 // Now and then longer than a session lasts without a sign of life.
@@ -240,9 +224,6 @@ impl World {
 
     /// Advances the time of all nodes.
     fn pass(&mut self, ms: u64) {
-        if self.second.is_some() {
-            return self.pass_on_nodes(ms);
-        }
         self.now.monotonic_ms += ms;
         self.now.unix_ms += ms as i64;
         for at in 0..self.terms.len() {
@@ -281,7 +262,7 @@ impl World {
             self.apply(&entry.command);
         }
         let term = self.leader().term + 1;
-        let new = Term::new(term, 0, self.now, self.groups.clone(), self.settings.clone());
+        let new = Term::new(term, self.now, self.groups.clone(), self.settings.clone());
         self.terms.push(new);
         if self.terms.len() > 3 {
             self.depose();
@@ -300,9 +281,6 @@ impl World {
     /// Sends what a coordinator answers, one that `leads` or one that was deposed.
     fn take(&mut self, outcomes: Outcomes, leads: bool) {
         for (request, reply) in outcomes {
-            if self.is_for_nobody(request) {
-                continue;
-            }
             self.oracle.answered(request, &reply, leads);
             self.send(Message::Answered { request, reply });
         }
@@ -329,12 +307,11 @@ impl World {
         match message {
             Message::Asked { term, event } => {
                 let now = self.now;
-                let Some(at) = self.terms.iter().position(|it| it.term == term && self.runs(it.node)) else {
+                let Some(at) = self.terms.iter().position(|it| it.term == term) else {
                     return;
                 };
                 let outcomes = self.terms[at].step(now, event);
                 self.take(outcomes, at + 1 == self.terms.len());
-                self.submit();
             }
             Message::Answered { request, reply } => {
                 let member = self.asked[&request];
@@ -352,9 +329,6 @@ impl World {
 
     /// Asks the coordinator that a client has found: a deposed one now and then.
     fn ask(&mut self, event: Event) {
-        if self.terms.is_empty() {
-            return;
-        }
         let is_stale = self.is_rough && self.random.below(6) == 0;
         let at = if is_stale { self.random.below(self.terms.len()) } else { self.terms.len() - 1 };
         let term = self.terms[at].term;

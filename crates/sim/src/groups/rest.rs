@@ -11,9 +11,6 @@ impl World {
     /// commit.
     pub(super) fn come_to_rest(&mut self) {
         self.is_rough = false;
-        if self.second.is_some() {
-            self.heal();
-        }
         while self.terms.len() > 1 {
             self.depose();
         }
@@ -29,10 +26,7 @@ impl World {
             }
             while !self.network.is_empty() || self.terms.last().is_some_and(|it| !it.proposed.is_empty()) {
                 self.deliver();
-                match &self.second {
-                    Some(_) => self.pass(1),
-                    None => self.commit(),
-                }
+                self.commit();
             }
             // A while after the last of them has joined, all of them commit.
             if !self.is_at_rest() {

@@ -18,15 +18,11 @@ pub(super) struct Proposed {
     pub(super) command: Command,
     /// The coordinator was told that its outcome is unknown.
     is_given_up: bool,
-    /// What it is known by on its way through the quorum, in the second mode.
-    pub(super) ticket: Option<u64>,
 }
 
 /// A broker that coordinates, or believes to.
 pub(super) struct Term {
     pub(super) term: u64,
-    /// Where it is, in the second mode.
-    pub(super) node: usize,
     coordinator: Coordinator,
     /// What it has applied.
     pub(super) groups: Groups,
@@ -34,9 +30,9 @@ pub(super) struct Term {
 }
 
 impl Term {
-    pub(super) fn new(term: u64, node: usize, now: Now, groups: Groups, settings: Settings) -> Self {
+    pub(super) fn new(term: u64, now: Now, groups: Groups, settings: Settings) -> Self {
         let coordinator = Coordinator::new(term, now, &groups, settings);
-        Self { term, node, coordinator, groups, proposed: VecDeque::new() }
+        Self { term, coordinator, groups, proposed: VecDeque::new() }
     }
 
     pub(super) fn is_due(&self, now: Now) -> bool {
@@ -54,7 +50,7 @@ impl Term {
                 Effect::Propose(id, command) => {
                     // What was written is what is read.
                     let command = Command::decode(&command.encode()[..]).expect("own bytes decode");
-                    self.proposed.push_back(Proposed { id, command, is_given_up: false, ticket: None });
+                    self.proposed.push_back(Proposed { id, command, is_given_up: false });
                 }
             }
         }
@@ -78,14 +74,6 @@ impl Term {
         match entry.is_given_up {
             true => Vec::new(),
             false => self.step(now, Event::Committed { proposal: entry.id, answer }),
-        }
-    }
-
-    /// An entry is not committed, or its outcome is unknown.
-    pub(super) fn failed(&mut self, now: Now, entry: &Proposed, failure: Failure) -> Outcomes {
-        match entry.is_given_up {
-            true => Vec::new(),
-            false => self.step(now, Event::ProposalFailed { proposal: entry.id, failure }),
         }
     }
 

@@ -9,7 +9,7 @@ use milena_partition::{
     LogBounds, Position, Producers, ReplicaState, Reply,
 };
 use milena_records::{BatchHeader, LeaderEpoch, Offset, ProducerEpoch, ProducerId, TransactionResult};
-use milena_sim::{Mode, Plan, hunt};
+use milena_sim::{Plan, hunt};
 
 use crate::noticing::{assert_noticed, noticed};
 
@@ -41,14 +41,14 @@ fn the_simulator_notices_mistakes_that_lost_data_elsewhere() {
         Bug::TrustBatchOffsets,
         Bug::CommitUnflushed,
     ];
-    assert_noticed(&bugs, LIMIT, |seed| hunt::partitions(&Plan::of(seed, 100_000), Mode::Model));
+    assert_noticed(&bugs, LIMIT, |seed| hunt::partitions(&Plan::of(seed, 100_000)));
 }
 
 #[test]
 fn the_simulator_notices_mistakes_of_a_journal() {
     assert_noticed(&[Bug::KeepJournalOfChangedLog, Bug::TrimJournalBeforeSync], 10 * LIMIT, |seed| {
         let plan = Plan::of(seed, 100_000);
-        plan.flushes_each_batch.then(|| hunt::partitions(&plan, Mode::Model))?
+        plan.flushes_each_batch.then(|| hunt::partitions(&plan))?
     });
 }
 
@@ -134,7 +134,7 @@ fn the_simulation_of_groups_notices_offsets_that_are_stored_acknowledged_or_expi
         (Bug::AckFailedCommit, "is acknowledged"),
         (Bug::ExpireOffsetsInUse, "is in use"),
     ] {
-        let found = noticed(bug, LIMIT, |seed| hunt::groups(seed, Mode::Model)).expect("it is noticed");
+        let found = noticed(bug, LIMIT, |seed| hunt::groups(seed)).expect("it is noticed");
         assert!(found.contains(how), "{found:?}");
     }
 }

@@ -2,7 +2,7 @@
 //! --seeds 10000`.
 
 use milena_sim::groups::{STEPS, run};
-use milena_sim::{Incidents, Mode, consumers, shares, streams};
+use milena_sim::{Incidents, consumers, shares, streams};
 
 /// Seeds of a build.
 const SEEDS: u64 = 150;
@@ -11,7 +11,7 @@ const SEEDS: u64 = 150;
 fn groups_keep_their_promises_whoever_coordinates() {
     let (mut generations, mut committed, mut refused, mut read) = (0, 0, 0, 0);
     for seed in 1..=SEEDS {
-        let outcome = run(seed, STEPS, Mode::Model, Incidents::default());
+        let outcome = run(seed, STEPS, Incidents::default());
         assert_eq!(
             outcome.violation, None,
             "seed={seed}: cargo run --profile sim -p milena-sim -- --groups --seed {seed}"
@@ -32,8 +32,8 @@ fn groups_keep_their_promises_whoever_coordinates() {
 fn the_same_seed_gives_the_same_run() {
     for seed in [5, 18] {
         assert_eq!(
-            run(seed, STEPS, Mode::Model, Incidents::default()),
-            run(seed, STEPS, Mode::Model, Incidents::default()),
+            run(seed, STEPS, Incidents::default()),
+            run(seed, STEPS, Incidents::default()),
             "seed={seed}"
         );
     }

@@ -7,7 +7,7 @@ mod levels;
 mod liveness;
 mod mirrors;
 mod noticing;
-mod openraft;
+mod schemas;
 mod seeds;
 mod tiers;
 mod transactions;

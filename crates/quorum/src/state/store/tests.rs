@@ -2,11 +2,21 @@
 
 use super::*;
 use crate::convert::log_id_to;
-use crate::sim_disk::{Fault, SimDisk};
+use crate::test_disk::{disk, failing, full_for};
 use crate::types::log_id;
+use milena_log::FileSystem;
+use milena_log::fs::MemoryFs;
 
 const GROUPS: [GroupId; 2] = [GroupId::CLUSTER, GroupId::COORDINATION];
 const IDENTITY: [u8; 16] = [7; 16];
+
+pub(super) fn before_write(disk: &Disk) -> io::Result<()> {
+    disk.below_sled.as_ref().map_or(Ok(()), |it| it.sync_dir(Path::new("/")))
+}
+
+fn sound() -> Arc<Disk> {
+    disk(&MemoryFs::new())
+}
 
 fn at(index: u64) -> Applied {
     Applied { last: Some(log_id_to(&log_id(1, index))), ..Applied::default() }
@@ -19,8 +29,8 @@ fn store(state: &GroupState, index: u64, changes: &[(&str, u64)]) -> io::Result<
     state.store()
 }
 
-fn open(disk: &SimDisk, root: &Path) -> [GroupState; 2] {
-    let store = StateStore::open(Arc::new(disk.clone()), &root.join("state"), IDENTITY, 1 << 20).unwrap();
+fn open(disk: &Arc<Disk>, root: &Path) -> [GroupState; 2] {
+    let store = StateStore::open(disk.clone(), &root.join("state"), IDENTITY, 1 << 20).unwrap();
     assert!(!root.join("state.broken-1").exists());
     GROUPS.map(|group| store.group(group))
 }
@@ -34,7 +44,7 @@ fn shown(state: &GroupState) -> String {
 }
 
 fn reopened(root: &Path) -> [String; 2] {
-    open(&SimDisk::default(), root).each_ref().map(shown)
+    open(&sound(), root).each_ref().map(shown)
 }
 
 fn open_sled(root: &Path) -> sled::Db {
@@ -45,17 +55,17 @@ fn open_sled(root: &Path) -> sled::Db {
 #[test]
 fn full_disk_at_any_write_loses_no_change_of_any_group() {
     for fault_at in 0..7 {
-        let (root, disk) = (tempfile::tempdir().unwrap(), SimDisk::default());
-        let states = open(&disk, root.path());
+        let (root, fs) = (tempfile::tempdir().unwrap(), MemoryFs::new());
+        let states = open(&failing(&fs, u64::MAX / 2, full_for(3)), root.path());
         states.iter().for_each(|state| store(state, 1, &[("kept", 1), ("gone", 1)]).unwrap());
-        let disk = disk.with_fault(fault_at, Fault::FullFor(3));
+        fs.fail_at(fault_at, full_for(3));
         for round in 2..5 {
             let changes = [(&*format!("new{round}"), round), ("gone", round % 4)];
             states.iter().for_each(|state| store(state, round, &changes).unwrap());
         }
         states[1].replace([Ok((Bytes::from("only"), Bytes::from("1")))].into_iter(), at(9)).unwrap();
         states[1].store().unwrap();
-        assert!(disk.tripped(), "{fault_at}");
+        assert!(fs.has_failed(), "{fault_at}");
         drop(states);
         assert_eq!(reopened(root.path()), ["4: kept=1 new2=2 new3=3 new4=4", "9: only=1"], "{fault_at}");
     }
@@ -64,7 +74,7 @@ fn full_disk_at_any_write_loses_no_change_of_any_group() {
 #[test]
 fn database_opens_again_after_an_opening_without_space() {
     let root = tempfile::tempdir().unwrap();
-    store(&open(&SimDisk::default(), root.path())[0], 1, &[("a", 1)]).unwrap();
+    store(&open(&sound(), root.path())[0], 1, &[("a", 1)]).unwrap();
     std::fs::write(root.path().join("state/snap.0000000000FFFFFF.generating"), "").unwrap();
     assert_eq!(reopened(root.path()), ["1: a=1", "0:"]);
 }
@@ -73,7 +83,7 @@ fn database_opens_again_after_an_opening_without_space() {
 #[test]
 fn closed_database_is_not_opened_again() {
     let root = tempfile::tempdir().unwrap();
-    let [state, _other] = open(&SimDisk::default(), root.path());
+    let [state, _other] = open(&sound(), root.path());
     store(&state, 1, &[("a", 1)]).unwrap();
     state.store.close();
     let refused = store(&state, 2, &[("a", 2)]).unwrap_err();
@@ -84,22 +94,22 @@ fn closed_database_is_not_opened_again() {
 /// After a power loss sled may open the database, and have an old value under a new position without any sign.
 #[test]
 fn state_is_kept_after_a_power_loss_unless_it_lacks_a_write() {
-    let (root, disk) = (tempfile::tempdir().unwrap(), SimDisk::default());
+    let (root, disk) = (tempfile::tempdir().unwrap(), sound());
     store(&open(&disk, root.path())[0], 1, &[("a", 1)]).unwrap();
     let (key, former) = open_sled(root.path()).first().unwrap().unwrap();
-    let states = open(&disk.after_power_loss(|| true), root.path());
+    let states = open(&disk, root.path());
     assert_eq!(shown(&states[0]), "1: a=1");
     store(&states[0], 2, &[("a", 2)]).unwrap();
     drop(states);
     open_sled(root.path()).insert(key, former).unwrap();
-    let store = StateStore::open(Arc::new(disk), &root.path().join("state"), IDENTITY, 1 << 20).unwrap();
+    let store = StateStore::open(disk, &root.path().join("state"), IDENTITY, 1 << 20).unwrap();
     assert_eq!(shown(&store.group(GROUPS[0])), "0:");
     assert!(root.path().join("state.broken-1").is_dir());
 }
 
 #[test]
 fn table_that_was_being_written_at_a_kill_is_left_out_and_its_blocks_are_removed() {
-    let (root, disk) = (tempfile::tempdir().unwrap(), SimDisk::default());
+    let (root, disk) = (tempfile::tempdir().unwrap(), sound());
     open(&disk, root.path()).iter().for_each(|state| store(state, 1, &[("a", 1)]).unwrap());
     open_sled(root.path()).remove(b"h\0").unwrap().unwrap();
     assert_eq!(reopened(root.path()), ["0:", "1: a=1"]);
@@ -114,7 +124,7 @@ fn trees_of_an_earlier_release_are_dropped() {
     db.insert("log identity", &IDENTITY).unwrap();
     db.open_tree("group 0 generation 0").unwrap().insert("pa", "1").unwrap();
     drop(db);
-    store(&open(&SimDisk::default(), root.path())[0], 5, &[("b", 2)]).unwrap();
+    store(&open(&sound(), root.path())[0], 5, &[("b", 2)]).unwrap();
     assert_eq!(open_sled(root.path()).tree_names().len(), 1);
     assert_eq!(reopened(root.path())[0], "5: b=2");
 }
@@ -123,7 +133,7 @@ fn trees_of_an_earlier_release_are_dropped() {
 fn file_shrinks_with_the_state() {
     let root = tempfile::tempdir().unwrap();
     let len = || std::fs::metadata(root.path().join("state/db")).unwrap().len();
-    let [state, other] = open(&SimDisk::default(), root.path());
+    let [state, other] = open(&sound(), root.path());
     store(&other, 1, &[("a", 1)]).unwrap();
     let keys = || (0..1200_u32).map(|it| Bytes::from(it.to_be_bytes().to_vec()));
     let mut noise = vec![0; 4000];

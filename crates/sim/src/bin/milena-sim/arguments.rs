@@ -2,9 +2,7 @@
 
 use std::ops::RangeInclusive;
 
-use milena_sim::Mode;
-
-pub(crate) const USAGE: &str = "milena-sim [--transactions | --groups | --consumers | --shares | --streams | --mirrors | --tiers | --distance | --quorum | --networks] [--openraft] [--seeds N] [--from S] [--jobs J] [--events E] [--seed X [--trace]]";
+pub(crate) const USAGE: &str = "milena-sim [--transactions | --groups | --consumers | --shares | --streams | --mirrors | --tiers | --distance] [--seeds N] [--from S] [--jobs J] [--events E] [--seed X [--trace]]";
 
 /// What is simulated.
 #[derive(Clone, Copy)]
@@ -18,10 +16,6 @@ pub(crate) enum World {
     Mirrors,
     Tiers,
     Distance,
-    #[cfg(feature = "openraft")]
-    Quorum,
-    #[cfg(feature = "openraft")]
-    Networks,
 }
 
 pub(crate) struct Arguments {
@@ -32,7 +26,6 @@ pub(crate) struct Arguments {
     pub(crate) seed: Option<u64>,
     pub(crate) trace: bool,
     pub(crate) world: World,
-    pub(crate) mode: Mode,
     pub(crate) bugs: Option<String>,
 }
 
@@ -57,7 +50,6 @@ pub(crate) fn arguments() -> Option<Arguments> {
         seed: None,
         trace: false,
         world: World::Partitions,
-        mode: Mode::Model,
         bugs: None,
     };
     let mut words = std::env::args().skip(1);
@@ -78,12 +70,6 @@ pub(crate) fn arguments() -> Option<Arguments> {
             "--mirrors" => it.world = World::Mirrors,
             "--tiers" => it.world = World::Tiers,
             "--distance" => it.world = World::Distance,
-            #[cfg(feature = "openraft")]
-            "--quorum" => it.world = World::Quorum,
-            #[cfg(feature = "openraft")]
-            "--networks" => it.world = World::Networks,
-            #[cfg(feature = "openraft")]
-            "--openraft" => it.mode = Mode::Openraft,
             "--bugs" => it.bugs = Some(String::new()),
             "--bug" => it.bugs = words.next(),
             _ => return None,

@@ -33,19 +33,15 @@ pub(crate) fn hunt_bugs(only: &str, arguments: &Arguments) -> ExitCode {
 /// After how many seeds a mistake was noticed, and how.
 fn hunted(bug: milena_bug_switches::Bug, arguments: &Arguments) -> Option<(u64, String)> {
     let run = |seed| match arguments.world {
-        World::Partitions => hunt::partitions(&Plan::of(seed, arguments.events), arguments.mode),
+        World::Partitions => hunt::partitions(&Plan::of(seed, arguments.events)),
         World::Transactions => hunt::transactions(seed),
-        World::Groups => hunt::groups(seed, arguments.mode),
+        World::Groups => hunt::groups(seed),
         World::Consumers => hunt::consumers(seed),
         World::Streams => hunt::streams(seed),
         World::Shares => hunt::shares(seed),
         World::Mirrors => mirrors::run(seed).err(),
         World::Tiers => tiers::run(seed).err(),
         World::Distance => liveness::run_at_a_distance(seed).err(),
-        #[cfg(feature = "openraft")]
-        World::Quorum => hunt::quorum(seed),
-        #[cfg(feature = "openraft")]
-        World::Networks => crate::runs::on_networks(seed, false).err(),
     };
     hunt::hunt(bug, 1..=arguments.seeds, run)
 }

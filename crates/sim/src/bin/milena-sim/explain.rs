@@ -2,15 +2,15 @@
 
 use std::process::Command;
 
-use milena_sim::{Incidents, Mode, Options, Plan, fewest, run, shrink};
+use milena_sim::{Incidents, Options, Plan, fewest, run, shrink};
 
 /// Maximum number of runs spent on shrinking.
 const RUNS: usize = 60;
 
 /// Prints the faults that matter, of a plan that fails.
-pub(crate) fn plan(plan: &Plan, mode: Mode) {
-    let small = shrink(plan, mode, RUNS);
-    let report = run(&small, &Options { trace: true, mode });
+pub(crate) fn plan(plan: &Plan) {
+    let small = shrink(plan, RUNS);
+    let report = run(&small, &Options { trace: true });
     let Some(violation) = report.violation else { return };
     println!("seed={} at {:.6} s: {}", plan.seed, violation.at_us as f64 / 1e6, violation.what);
     println!("commit {}", commit());
@@ -19,16 +19,11 @@ pub(crate) fn plan(plan: &Plan, mode: Mode) {
     println!("its last lines:");
     let skip = report.trace.len().saturating_sub(40);
     report.trace.iter().skip(skip).for_each(|line| println!("  {line}"));
-    again(mode, &format!("--seed {} --events {}", plan.seed, plan.events));
+    again(&format!("--seed {} --events {}", plan.seed, plan.events));
 }
 
 /// As [`plan`], for a simulation that draws its incidents as it runs. `run` returns the violation and the incidents.
-pub(crate) fn incidents(
-    seed: u64,
-    mode: Mode,
-    world: &str,
-    run: impl Fn(Incidents) -> (Option<String>, Incidents),
-) {
+pub(crate) fn incidents(seed: u64, world: &str, run: impl Fn(Incidents) -> (Option<String>, Incidents)) {
     let (Some(_), drawn) = run(Incidents::default()) else { return };
     let count = drawn.count();
     let kept = fewest(count, RUNS, |kept| run(Incidents::only(kept, count)).0.is_some());
@@ -37,16 +32,11 @@ pub(crate) fn incidents(
     println!("commit {}", commit());
     println!("what matters, of {count} incidents:");
     small.words().iter().for_each(|line| println!("  {line}"));
-    again(mode, &format!("{world} --seed {seed}"));
+    again(&format!("{world} --seed {seed}"));
 }
 
-fn again(mode: Mode, arguments: &str) {
-    let mode = match mode {
-        Mode::Model => "--",
-        #[cfg(feature = "openraft")]
-        Mode::Openraft => "--features openraft -- --openraft",
-    };
-    println!("again: cargo run --profile sim -p milena-sim {mode} {arguments}");
+fn again(arguments: &str) {
+    println!("again: cargo run --profile sim -p milena-sim -- {arguments}");
 }
 
 fn commit() -> String {

@@ -36,23 +36,19 @@ fn main() -> ExitCode {
         World::Mirrors => runs::of_verdicts(&arguments, mirrors::run),
         World::Tiers => runs::of_verdicts(&arguments, tiers::run),
         World::Distance => runs::of_verdicts(&arguments, liveness::run_at_a_distance),
-        #[cfg(feature = "openraft")]
-        World::Quorum => runs::of_quorum(&arguments),
-        #[cfg(feature = "openraft")]
-        World::Networks => runs::of_verdicts(&arguments, |seed| runs::on_networks(seed, arguments.trace)),
     }
 }
 
 /// Runs one seed twice, to check that the run is deterministic.
 fn one(seed: u64, arguments: &Arguments) -> ExitCode {
     let plan = Plan::of(seed, arguments.events);
-    let options = Options { trace: arguments.trace, mode: arguments.mode };
+    let options = Options { trace: arguments.trace };
     let report = run(&plan, &options);
     report.trace.iter().for_each(|line| println!("{line}"));
     if let Some(violation) = &report.violation {
         println!("seed={seed}: {}", violation.what);
     }
-    let again = run(&plan, &Options { trace: false, ..options });
+    let again = run(&plan, &Options::default());
     println!("{:?}", report.stats);
     println!("simulated {:.1} s, trace {:016x}", report.simulated_us as f64 / 1e6, report.trace_hash);
     if again.trace_hash != report.trace_hash {
@@ -62,7 +58,7 @@ fn one(seed: u64, arguments: &Arguments) -> ExitCode {
     match report.violation {
         None => ExitCode::SUCCESS,
         Some(_) => {
-            explain::plan(&plan, arguments.mode);
+            explain::plan(&plan);
             ExitCode::FAILURE
         }
     }

@@ -48,7 +48,7 @@ fn first_of(failed: &mut [u64]) -> Option<u64> {
 /// Runs seeds of the simulation of partitions and metadata.
 pub(crate) fn of_partitions(arguments: &Arguments) -> ExitCode {
     let (mut stats, mut simulated_us, mut failed) = (Stats::default(), 0u64, Vec::new());
-    let options = Options { mode: arguments.mode, trace: false };
+    let options = Options { trace: false };
     let seconds = each(
         arguments,
         |seed| run(&Plan::of(seed, arguments.events), &options),
@@ -80,7 +80,7 @@ pub(crate) fn of_partitions(arguments: &Arguments) -> ExitCode {
         simulated_us as f64 / 1e6 / seconds
     );
     if let Some(first) = first_of(&mut failed) {
-        explain::plan(&Plan::of(first, arguments.events), arguments.mode);
+        explain::plan(&Plan::of(first, arguments.events));
     }
     exit(failed.len() as u64)
 }
@@ -113,7 +113,7 @@ pub(crate) fn of_groups(arguments: &Arguments) -> ExitCode {
     let mut failed = Vec::new();
     let seconds = each(
         arguments,
-        |seed| groups::run(seed, groups::STEPS, arguments.mode, Incidents::default()),
+        |seed| groups::run(seed, groups::STEPS, Incidents::default()),
         |seed, outcome| {
             incidents += outcome.incidents.count();
             generations += outcome.generations;
@@ -128,8 +128,8 @@ pub(crate) fn of_groups(arguments: &Arguments) -> ExitCode {
         failed.len()
     );
     if let Some(first) = first_of(&mut failed) {
-        explain::incidents(first, arguments.mode, "--groups", |incidents| {
-            let outcome = groups::run(first, groups::STEPS, arguments.mode, incidents);
+        explain::incidents(first, "--groups", |incidents| {
+            let outcome = groups::run(first, groups::STEPS, incidents);
             (outcome.violation, outcome.incidents)
         });
     }
@@ -153,7 +153,7 @@ pub(crate) fn of_streams(arguments: &Arguments) -> ExitCode {
     );
     println!("{targets} targets, {shutdowns} shutdowns, {} seeds failed, {seconds:.1} s", failed.len());
     if let Some(first) = first_of(&mut failed) {
-        explain::incidents(first, arguments.mode, "--streams", |incidents| {
+        explain::incidents(first, "--streams", |incidents| {
             let outcome = streams::run(first, incidents);
             (outcome.violation, outcome.incidents)
         });
@@ -178,7 +178,7 @@ pub(crate) fn of_consumers(arguments: &Arguments) -> ExitCode {
     );
     println!("{targets} targets, {conversions} conversions, {} seeds failed, {seconds:.1} s", failed.len());
     if let Some(first) = first_of(&mut failed) {
-        explain::incidents(first, arguments.mode, "--consumers", |incidents| {
+        explain::incidents(first, "--consumers", |incidents| {
             let outcome = consumers::run(first, incidents);
             (outcome.violation, outcome.incidents)
         });
@@ -206,7 +206,7 @@ pub(crate) fn of_shares(arguments: &Arguments) -> ExitCode {
         failed.len()
     );
     if let Some(first) = first_of(&mut failed) {
-        explain::incidents(first, arguments.mode, "--shares", |incidents| {
+        explain::incidents(first, "--shares", |incidents| {
             let outcome = shares::run(first, incidents);
             (outcome.violation, outcome.incidents)
         });
@@ -225,47 +225,5 @@ pub(crate) fn of_verdicts(arguments: &Arguments, run: impl Fn(u64) -> Result<(),
     });
     println!("{} seeds failed, {seconds:.1} s", failed.len());
     first_of(&mut failed);
-    exit(failed.len() as u64)
-}
-
-/// Runs one seed of the quorum on a bad network, and one of empty nodes that start first.
-#[cfg(feature = "openraft")]
-pub(crate) fn on_networks(seed: u64, trace: bool) -> Result<(), String> {
-    use milena_sim::quorum::{foundings, networks};
-
-    for run in [networks::run, foundings::run] {
-        let outline = run(seed, trace);
-        outline.trace.iter().for_each(|line| println!("{line}"));
-        outline.violation.map_or(Ok(()), Err)?;
-    }
-    Ok(())
-}
-
-/// Runs seeds of the quorum alone.
-#[cfg(feature = "openraft")]
-pub(crate) fn of_quorum(arguments: &Arguments) -> ExitCode {
-    let (mut incidents, mut terms, mut answered, mut snapshots, mut failed) = (0, 0, 0, 0, Vec::new());
-    let seconds = each(
-        arguments,
-        |seed| milena_sim::quorum::run(seed, arguments.trace, Incidents::default()),
-        |seed, outline| {
-            incidents += outline.incidents.count();
-            terms += outline.terms;
-            snapshots += outline.snapshots;
-            answered += outline.answered;
-            outline.trace.iter().for_each(|line| println!("{line}"));
-            failed.extend(outline.violation.map(|_| seed));
-        },
-    );
-    println!(
-        "{incidents} incidents, {terms} terms, {answered} commands answered, {snapshots} snapshots taken, {} seeds failed, {seconds:.1} s",
-        failed.len()
-    );
-    if let Some(first) = first_of(&mut failed) {
-        explain::incidents(first, milena_sim::Mode::Openraft, "--quorum", |incidents| {
-            let outline = milena_sim::quorum::run(first, false, incidents);
-            (outline.violation, outline.incidents)
-        });
-    }
     exit(failed.len() as u64)
 }
