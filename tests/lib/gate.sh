@@ -58,5 +58,5 @@ quick_run() {
 leave_out_full() {
     leave_out "for --full: the suites $(without "${!suite_files[*]}" "${!suite_part[@]}")"
     leave_out "for --full: the long tests of the other suites, more clients, the browser, the newest Python clients"
-    leave_out "for --full: the simulator with openraft, fresh seeds, the release build, macOS, the fuzz targets"
+    leave_out "for --full: fresh seeds, the release build, macOS, the fuzz targets"
 }

@@ -5,7 +5,7 @@
 
 declare -A rust_parts=(
     [code]="format, lints, licences, pages, clippy, cargo tests"
-    [simulator]="its tests, also with openraft, and fresh seeds"
+    [simulator]="its tests and fresh seeds"
     [targets]="macOS and the fuzz targets are type-checked"
 )
 
@@ -66,7 +66,6 @@ code_part() {
 
 simulator_part() {
     step simulator simulator_tests
-    step "simulator with openraft" openraft_tests
     step "fresh seeds" fresh_seeds
     step "whole brokers" fresh_broker_seeds
 }

@@ -2,10 +2,6 @@
 # The steps that cargo runs. Sourced by tests/run.
 
 workspace=(--locked --workspace)
-# The simulator's second mode is built by itself: it gives the quorum another runtime.
-# There openraft checks its whole state at each access. Unoptimised, that would take most of the time.
-with_openraft=(--features milena-sim/openraft --config profile.dev.package.milena-quorum.opt-level=1
-    --config profile.dev.package.validit.debug-assertions=true)
 
 # select_packages ARGUMENT...: narrows the later commands. Without the binary's package, the libraries would get fewer
 # features and be compiled again.
@@ -19,13 +15,11 @@ if [ "${CI:-}" = true ] && ! $full; then export RUSTC_WORKSPACE_WRAPPER=clippy-d
 
 clippy() {
     local -x CARGO_BUILD_WARNINGS=deny
-    local openraft=(--features milena-sim/openraft)
     if [ "${RUSTC_WORKSPACE_WRAPPER:-}" = clippy-driver ]; then
         # Cargo repeats the warnings of what it has built before.
-        cargo build "${workspace[@]}" --quiet --bins --tests --examples &&
-            cargo build "${workspace[@]}" --quiet "${openraft[@]}" --test sim --config profile.dev.package.milena-sim.opt-level=0
+        cargo build "${workspace[@]}" --quiet --bins --tests --examples
     else
-        cargo clippy "${workspace[@]}" --quiet "${openraft[@]}" --all-targets
+        cargo clippy "${workspace[@]}" --quiet --all-targets
     fi
 }
 
@@ -51,24 +45,21 @@ simulator_tests() {
     cargo_test 10800 --test sim "$@"
 }
 
-openraft_tests() { simulator_tests "${with_openraft[@]}" openraft::; }
-
 # Seeds that no run has tried before, in each mode of the simulator.
 fresh_seeds() {
     local mode sim=$scratch/milena-sim
     # With an example, cargo chooses the features of the tests, and so the crates that those have compiled.
-    cargo build "${workspace[@]}" --quiet "${with_openraft[@]}" --example marks --bin milena-sim &&
+    cargo build "${workspace[@]}" --quiet --example marks --bin milena-sim &&
         cp "$built/debug/milena-sim" "$sim" || return
     for mode in "" --transactions --groups --consumers --shares --streams --mirrors --tiers --distance; do
         "$sim" ${mode:+"$mode"} --from "$seed" --seeds 50 --jobs 2 || return
     done
-    for mode in --openraft --quorum --networks; do "$sim" "$mode" --from "$seed" --seeds 5 --jobs 2 || return; done
 }
 
-# With an example, cargo chooses the features of the tests.
+# Unoptimised, a seed takes seven times as long.
 fresh_broker_seeds() {
-    cargo build "${workspace[@]}" --quiet --example marks --bin milena-broker-sim &&
-        "$built/debug/milena-broker-sim" --seed "$seed" --seeds 30 --jobs 2
+    local optimised=(--locked --quiet --profile sim -p milena-broker-sim)
+    cargo test "${optimised[@]}" && cargo run "${optimised[@]}" -- --seed "$seed" --seeds 200 --jobs 2
 }
 
 # Type-checks a copy of each fuzz crate, with the workspace's versions of the libraries and without libFuzzer's C++.

@@ -1,158 +1,177 @@
-//! The clients' process: the drill's load, an operator, and the verdict on what they have seen.
+//! The clients' process: the drill's load, and the last reads after it.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::fmt::Display;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_admin::health::Health;
-use milena_admin::topics::{self, NewTopic};
-use milena_admin::{TopicPartition, reassignments};
-use milena_client::{Client, ClientOptions};
+use milena_client::{Client, Target};
+use milena_drill::table;
 use milena_drill::workload::{Access, Load, LoadShape, Recorder, fetch_committed, last_read, options};
-use milena_history_check::{Event, History, Outcome, Settled};
-use milena_host::Instant;
-use tokio::sync::{mpsc, oneshot};
+use milena_history_check::{Event, History, Micros, Outcome};
+use milena_wire::offset_commit::{
+    OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic,
+};
+use tokio::sync::mpsc::error::TryRecvError;
+use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{sleep, timeout};
-use tracing::warn;
 
-use crate::plan::{PARTITIONS, Step};
+use crate::fault::{Kind, Step};
+use crate::injector::Order;
+use crate::network::address;
+use crate::node::CLIENT_PORT;
+use crate::operator::{Operator, PATIENCE, text};
+use crate::plan::{PARTITIONS, Plan};
+use crate::progress::{Progress, TRANSACTION};
 
-const TOPIC: &str = "load";
-/// Work resumes within this time after the last fault.
-const RESUMES_WITHIN: Duration = Duration::from_secs(30);
-/// The longest wait for anything else that ought to happen.
-const PATIENCE: Duration = Duration::from_secs(120);
-/// Interval of the looks at the progress.
-const LOOK: Duration = Duration::from_secs(1);
-
-pub struct Clients {
-    pub bootstrap: Vec<String>,
-    pub topic_settings: Vec<(String, String)>,
-    /// The faults may begin.
-    pub has_begun: oneshot::Sender<()>,
-    /// It closes when the last fault has ended.
-    pub steps: mpsc::UnboundedReceiver<Step>,
-}
+pub const TOPIC: &str = "load";
+const TABLE: &str = "table";
+/// The last version that names topics by name.
+const COMMIT_BY_NAME: i16 = 9;
 
 /// What the clients have seen. The history is not judged yet.
 pub struct Seen {
     pub history: History,
-    pub resumed_after: Duration,
+    /// When the faults could begin.
+    pub began: Micros,
+    pub longest_stall: Micros,
+}
+
+pub struct Clients {
+    plan: Plan,
+    access: Access,
+    operator: Operator,
 }
 
 impl Clients {
-    /// An error says what has not happened in time.
-    pub async fn run(mut self) -> Result<Seen, String> {
-        let (brokers, access) =
-            (self.bootstrap.len(), Access { bootstrap: self.bootstrap, ..Access::default() });
-        let shape = LoadShape {
-            topic: TOPIC.to_owned(),
-            partitions: PARTITIONS,
-            every: Duration::from_millis(100),
-            pause: Duration::from_millis(60),
-            record_size: 100,
-            request_timeout: Duration::from_secs(2),
-            transactional: true,
-        };
-        let admin =
-            ClientOptions { deadline: Duration::from_secs(5), on_misadvertised: |_| {}, ..options(&shape) };
-        let admin = until("a broker answers", || access.connect(admin.clone())).await?;
-        until("the cluster is founded", || is_healthy(&admin, brokers)).await?;
-        let (name, configs) = (TOPIC.to_owned(), self.topic_settings);
-        let topic =
-            NewTopic { name, partitions: PARTITIONS, replication_factor: 3, configs, ..NewTopic::default() };
-        topics::create(&admin, &topic, false).await.map_err(text)?;
-        let recorder = Arc::new(Recorder::start());
-        let load = Load::start(&access, &shape, &recorder).await.map_err(text)?;
-        let mut history = History::default();
-        await_progress(&recorder, &mut history).await.map_err(|lacks| format!("no work begins: {lacks}"))?;
-        let _ = self.has_begun.send(());
-        let mut partitions = PARTITIONS;
-        while let Some(step) = self.steps.recv().await {
-            partitions += i32::from(step == Step::AddPartition);
-            tokio::spawn(take_step(admin.clone(), step, partitions));
+    /// Waits for a healthy cluster. Like all errors here, this one says what has not happened in time.
+    pub async fn connect(plan: Plan) -> Result<Self, String> {
+        let bootstrap = plan.cluster.brokers().map(|it| address(it, CLIENT_PORT).to_string()).collect();
+        let access = Access { bootstrap, ..Access::default() };
+        let operator = Operator::connect(&access, options(&shape(&plan, TOPIC)), plan.cluster).await?;
+        operator.await_health().await.map(|()| Self { plan, access, operator })
+    }
+
+    /// The faults begin at `has_begun`. `orders` closes when the last one has ended.
+    pub async fn work(
+        &self,
+        topic: &'static str,
+        has_begun: oneshot::Sender<Arc<Recorder>>,
+        mut orders: mpsc::UnboundedReceiver<Order>,
+    ) -> Result<Seen, String> {
+        let (operator, shape, table) = (&self.operator, shape(&self.plan, topic), format!("{topic}-{TABLE}"));
+        operator.create(topic, self.plan.topic_settings.clone()).await?;
+        table::create(&operator.client, table.clone()).await.map_err(|it| format!("{it:?}"))?;
+        let (recorder, is_writing) = (Arc::new(Recorder::start()), watch::Sender::new(true));
+        let load = Load::start(&self.access, &shape, &recorder).await.map_err(text)?;
+        let values =
+            table::write(self.client().await?, table.clone(), 0, 2 * shape.pause, is_writing.subscribe());
+        let (values, long_commits) =
+            (tokio::spawn(values), tokio::spawn(commit_long(self.client().await?, topic)));
+        let mut progress = Progress::new(topic, &recorder, operator);
+        progress.resumes().await.map_err(|why| format!("before the faults: {why}"))?;
+        let (_, began, mut partitions) = (has_begun.send(Arc::clone(&recorder)), recorder.now(), PARTITIONS);
+        progress.expect(|_| false);
+        loop {
+            match orders.try_recv() {
+                Ok(Order::OneFaultIsLeft(kind)) => {
+                    // A transaction needs the link between the coordinator and each of its leaders.
+                    let is_cut = matches!(kind, Kind::Cut { .. });
+                    progress.expect(|work| self.plan.bears_one_fault() && !(is_cut && work == TRANSACTION));
+                }
+                Ok(Order::Take(step, node)) => {
+                    partitions += i32::from(step == Step::AddPartition);
+                    tokio::spawn(operator.clone().take(step, node, topic, partitions));
+                }
+                Err(TryRecvError::Empty) => progress.look().await?,
+                Err(TryRecvError::Disconnected) => break,
+            }
         }
-        let healed = Instant::now();
-        if let Err(lacks) = await_progress(&recorder, &mut history).await {
-            let health = is_healthy(&admin, brokers).await.err().unwrap_or("green".to_owned());
-            return Err(format!("work does not resume: {lacks}; health: {health}"));
-        }
-        let resumed_after = healed.elapsed();
+        progress.resumes().await.map_err(|why| format!("after the faults: {why}"))?;
+        is_writing.send_replace(false);
+        long_commits.abort();
         timeout(PATIENCE, load.stop(PATIENCE)).await.map_err(|_| "the load does not end")?;
-        until("the cluster is healthy again", || is_healthy(&admin, brokers)).await?;
-        let reader = access.connect(options(&shape)).await.map_err(text)?;
-        last_read(&reader, &shape, &recorder, PATIENCE).await.map_err(|it| format!("last read: {it:?}"))?;
-        fetch_committed(&reader, TOPIC, &recorder).await.map_err(text)?;
-        history.events.append(&mut recorder.take().0.events);
-        Ok(Seen { history, resumed_after })
+        operator.await_health().await?;
+        let (reader, values) = (self.client().await?, values.await.map_err(text)?);
+        let compared = async { table::compare(&reader, table, &values?, PATIENCE).await };
+        let outdated = compared.await.map_err(|it| format!("compacted topic: {it:?}"))?.outdated_keys;
+        (outdated == 0).ok_or_else(|| format!("{outdated} keys lack their last acknowledged value"))?;
+        let Progress { mut history, longest_stall, .. } = progress;
+        history.events.append(&mut self.read(&shape, &recorder).await?);
+        Ok(Seen { history, began, longest_stall })
+    }
+
+    /// Checks that the cluster has the records and the offset that `former` had acknowledged `by` then.
+    pub async fn find(&self, former: &History, by: Micros) -> Result<(), String> {
+        let (mut records, mut offset) = (BTreeSet::new(), None);
+        for event in self
+            .read(&LoadShape { transactional: false, ..shape(&self.plan, TOPIC) }, &Recorder::start())
+            .await?
+        {
+            match event {
+                Event::Poll(it) => records.extend(it.records),
+                Event::FetchedCommit(it) => offset = it.offset,
+                _ => {}
+            }
+        }
+        let is_lost = |event: &&Event| match event {
+            Event::Send(it) if let Outcome::Acked { offset: Some(at), .. } = it.outcome => {
+                it.ended < by && !records.contains(&(at, it.value))
+            }
+            Event::Commit(it) if let Outcome::Acked { .. } = it.outcome => {
+                it.ended < by && it.group.ends_with("-committer") && Some(it.offset) > offset
+            }
+            _ => false,
+        };
+        former.events.iter().find(is_lost).map_or(Ok(()), |it| Err(format!("lost: {it:?}")))
+    }
+
+    async fn read(&self, shape: &LoadShape, recorder: &Recorder) -> Result<Vec<Event>, String> {
+        let reader = self.client().await?;
+        last_read(&reader, shape, recorder, PATIENCE).await.map_err(|it| format!("last read: {it:?}"))?;
+        fetch_committed(&reader, &shape.topic, recorder).await.map_err(text)?;
+        Ok(recorder.take().0.events)
+    }
+
+    async fn client(&self) -> Result<Client, String> {
+        self.access.connect(options(&shape(&self.plan, TOPIC))).await.map_err(text)
     }
 }
 
-/// Waits for one interval in which every kind of work succeeds. An error says which has not.
-async fn await_progress(recorder: &Recorder, history: &mut History) -> Result<(), String> {
-    history.events.append(&mut recorder.take().0.events);
-    let deadline = Instant::now() + RESUMES_WITHIN;
-    loop {
-        sleep(LOOK).await;
-        let mut events = recorder.take().0.events;
-        let done = BTreeSet::from_iter(events.iter().filter_map(work_of));
-        history.events.append(&mut events);
-        let writes = (0..PARTITIONS).map(|it| format!("write to {TOPIC}-{it}"));
-        let all = writes.chain([format!("commit of {TOPIC}-committer"), "transaction".to_owned()]);
-        let lacks = Vec::from_iter(all.filter(|it| !done.contains(it)));
-        if lacks.is_empty() {
-            return Ok(());
-        } else if Instant::now() >= deadline {
-            return Err(format!("no {}", lacks.join(", no ")));
-        }
+fn shape(plan: &Plan, topic: &str) -> LoadShape {
+    LoadShape {
+        topic: topic.to_owned(),
+        partitions: PARTITIONS,
+        every: plan.pause * 3 / 2,
+        pause: plan.pause,
+        record_size: 100,
+        request_timeout: Duration::from_secs(2) + 12 * plan.longest_delay(),
+        transactional: true,
     }
 }
 
-fn work_of(event: &Event) -> Option<String> {
-    let is_acked = |it: &Outcome| matches!(it, Outcome::Acked { .. });
-    match event {
-        Event::Send(it) if is_acked(&it.outcome) && it.transaction.is_none() => {
-            Some(format!("write to {}", it.partition))
-        }
-        Event::Commit(it) if is_acked(&it.outcome) => Some(format!("commit of {}", it.group)),
-        Event::Transaction(it) if it.settled == Settled::Committed => Some("transaction".to_owned()),
-        _ => None,
-    }
-}
-
-/// A step may fail while other faults last.
-async fn take_step(admin: Client, step: Step, partitions: i32) {
-    let result = match step {
-        Step::AddPartition => topics::add_partitions(&admin, TOPIC, partitions, None).await,
-        Step::Reassign { partition, replicas } => {
-            let wanted = BTreeMap::from([(TopicPartition::new(TOPIC, partition), Some(replicas))]);
-            reassignments::alter(&admin, &wanted, false).await.map(drop)
-        }
+/// Puts entries that are longer than a packet into the coordinator's log.
+async fn commit_long(client: Client, topic: &'static str) {
+    let partition = OffsetCommitRequestPartition {
+        committed_metadata: Some("m".repeat(4_000).into()),
+        ..Default::default()
     };
-    if let Err(error) = result {
-        warn!(%error, "the operator's step has failed");
-    }
-}
-
-async fn is_healthy(admin: &Client, brokers: usize) -> Result<(), String> {
-    let health = Health::of(admin, Some(brokers as u32)).await.map_err(|it| format!("{it:?}"))?;
-    health.healthy.ok_or_else(|| health.reasons.join("; "))
-}
-
-async fn until<T, E: Display, F: Future<Output = Result<T, E>>>(
-    what: &str,
-    ask: impl Fn() -> F,
-) -> Result<T, String> {
-    let deadline = Instant::now() + PATIENCE;
+    let request = OffsetCommitRequest {
+        group_id: "long".into(),
+        generation_id_or_member_epoch: -1,
+        topics: vec![OffsetCommitRequestTopic {
+            name: topic.into(),
+            partitions: vec![partition],
+            ..Default::default()
+        }],
+        ..Default::default()
+    };
     loop {
-        match ask().await.map_err(text) {
-            Err(_) if Instant::now() < deadline => sleep(LOOK).await,
-            answer => return answer.map_err(|why| format!("not within {PATIENCE:?}: {what}: {why}")),
-        }
+        // The progress of the other commits is judged.
+        let _ = client
+            .send_retrying(Target::Group("long"), request.clone(), COMMIT_BY_NAME, |it| {
+                it.topics.iter().flat_map(|it| &it.partitions).map(|it| it.error_code).next().unwrap_or(0)
+            })
+            .await;
+        sleep(Duration::from_secs(1)).await;
     }
-}
-
-fn text(error: impl Display) -> String {
-    error.to_string()
 }

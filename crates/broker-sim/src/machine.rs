@@ -2,7 +2,7 @@
 
 use std::cell::{Cell, RefCell};
 use std::mem::ManuallyDrop;
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -14,6 +14,7 @@ use rand::RngExt;
 use tokio::runtime::{Builder, Runtime};
 
 use crate::network::Network;
+use crate::plan::{Cluster, Plan};
 use crate::randomness::{Dice, Use, dice};
 use crate::threads::{self, Thread};
 
@@ -25,6 +26,7 @@ const BOOT_MS: u64 = 30_000;
 /// What outlives a process.
 pub struct Machine {
     pub number: usize,
+    pub cluster: Cluster,
     pub disk: RefCell<MemoryFs>,
     pub dice: RefCell<Dice>,
     /// Milliseconds of the simulation.
@@ -38,15 +40,16 @@ pub struct Machine {
 }
 
 impl Machine {
-    pub fn new(seed: u64, number: usize) -> Rc<Self> {
+    pub fn new(plan: &Plan, number: usize) -> Rc<Self> {
         Rc::new(Self {
             number,
             disk: RefCell::new(MemoryFs::new()),
-            dice: RefCell::new(dice(seed, Use::Machine(number))),
+            dice: RefCell::new(dice(plan.seed, Use::Machine(number))),
             now_ms: Cell::new(0),
             booted_ms: Cell::new(0),
             clock_error_ms: Cell::new(0),
-            sync_ms: Cell::new(0),
+            sync_ms: Cell::new(plan.cluster.sync_ms),
+            cluster: plan.cluster,
             stalled_until_ms: Cell::new(0),
         })
     }
@@ -77,6 +80,10 @@ impl milena_host::Machine for Kernel {
         Duration::from_millis(BOOT_MS + self.0.now_ms.get() - self.0.booted_ms.get())
     }
 
+    fn divisor(&self) -> u64 {
+        self.0.cluster.divisor
+    }
+
     fn spawn(&self, name: &str, work: Box<dyn FnOnce() + Send>) {
         let delay = match name {
             // These hold locks during their syncs, so they wait before.
@@ -98,12 +105,20 @@ impl milena_host::Machine for Kernel {
 
     fn wait(&self, event: Pin<&mut dyn Future<Output = ()>>) {
         threads::wait(event);
+        // These sync under locks, where they cannot wait.
+        if threads::is_running(|name| name.starts_with("state-") || name.starts_with("log-cleaner")) {
+            let stall_ms = self.0.stalled_until_ms.get().saturating_sub(self.0.now_ms.get());
+            if stall_ms > 0 {
+                threads::wait(pin!(tokio::time::sleep(Duration::from_millis(stall_ms))));
+            }
+        }
     }
 }
 
-/// The writer of the Raft log holds no lock during a sync, so the node can see it hang there.
+/// These threads hold no lock during a sync, so the node can see them hang there.
 fn delay_sync() {
-    let machine = Machine::current().filter(|_| threads::is_running(|name| name == "raft-log"));
+    let machine =
+        Machine::current().filter(|_| threads::is_running(|name| matches!(name, "raft-log" | "disk-probe")));
     machine.map(Machine::sync_time).filter(|it| !it.is_zero()).inspect(|it| milena_host::waiting::sleep(*it));
 }
 
@@ -124,6 +139,7 @@ impl Process {
     ) -> Self {
         let (host, disk) = (Host::new(Kernel(Rc::clone(machine))), machine.disk.borrow().clone());
         disk.before_sync(delay_sync);
+        disk.take_direct_writes(machine.cluster.takes_direct_writes);
         host.provide(Rc::clone(machine));
         host.provide::<Arc<dyn FileSystem>>(Arc::new(disk));
         host.provide(network.attach(machine.number));

@@ -1,27 +1,43 @@
 //! Runs whole brokers under one seed: see `docs/internals/simulation.md`.
 
 mod clients;
+mod fault;
+mod injector;
 mod machine;
 mod network;
 mod node;
+mod operator;
 mod plan;
+mod progress;
+mod raft;
 mod randomness;
+mod story;
 mod threads;
 mod world;
 
 use std::fmt;
 use std::path::PathBuf;
 use std::process::{Command, ExitCode};
-use std::sync::Mutex;
 use std::sync::atomic::Ordering;
+use std::sync::{Mutex, mpsc};
+use std::time::Duration;
 
 use clap::Parser;
 use milena_bug_switches::Bug;
+use milena_history_check::History;
+use tracing_subscriber::filter::{EnvFilter, filter_fn};
 use tracing_subscriber::fmt::format::Writer;
+use tracing_subscriber::prelude::*;
 
 use crate::machine::Machine;
 use crate::network::CLIENTS;
 use crate::plan::Plan;
+
+/// No simulated millisecond takes this long.
+const LONGEST_STEP: Duration = Duration::from_secs(20);
+
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 /// Runs whole brokers and their clients on simulated machines. A seed draws the cluster and its faults.
 #[derive(Parser)]
@@ -32,6 +48,9 @@ struct Arguments {
     /// Runs so many seeds, each in a process of its own.
     #[arg(long, value_name = "COUNT", conflicts_with_all = ["log", "history", "without", "shrink"])]
     seeds: Option<u64>,
+    /// Begins no further seed after one has failed.
+    #[arg(long, requires = "seeds")]
+    until_failure: bool,
     /// Seeds at the same time.
     #[arg(long, default_value_t = 1)]
     jobs: usize,
@@ -76,14 +95,12 @@ fn main() -> ExitCode {
 impl Arguments {
     fn run_one(self) -> bool {
         let (seed, plan) = (self.seed, self.plan(&self.without));
-        if let Some(filter) = &self.log {
-            let stamp: fn(&mut Writer<'_>) -> fmt::Result = stamp;
-            tracing_subscriber::fmt()
-                .with_env_filter(format!("openraft=off,{filter}"))
-                .with_ansi(false)
-                .with_timer(stamp)
-                .init();
-        }
+        let stamp: fn(&mut Writer<'_>) -> fmt::Result = stamp;
+        // Filters of single layers would let every span of openraft be built.
+        let wanted = format!("{},openraft=off,{}=trace", self.log.as_deref().unwrap_or("off"), raft::TARGET);
+        let lines = tracing_subscriber::fmt::layer().with_ansi(false).with_timer(stamp);
+        let lines = lines.with_filter(filter_fn(|it| it.target() != raft::TARGET));
+        tracing_subscriber::registry().with(lines).with(raft::Observer).with(EnvFilter::new(wanted)).init();
         std::panic::set_hook(Box::new(move |panic| {
             println!(
                 "seed {seed} FAILED: {}\n{}",
@@ -94,12 +111,15 @@ impl Arguments {
         }));
         randomness::seed_process(seed);
         let simulation = std::thread::Builder::new().stack_size(64 << 20);
-        let run = simulation.spawn(move || milena_bug_switches::with(self.bug, || world::run(&plan)));
-        let run = run.expect("a thread can be started").join().expect("a panic ends the process");
-        if let Some((file, run)) = self.history.zip(run.as_ref().ok()) {
-            std::fs::write(file, run.history.to_json_lines()).expect("the history can be written");
-        }
-        let verdict = run.and_then(|it| it.verdict);
+        let keep = move |history: &History| {
+            self.history.inspect(|it| {
+                std::fs::write(it, history.to_json_lines()).expect("the history can be written")
+            });
+        };
+        let (ended, end) = mpsc::channel();
+        let run = move || ended.send(milena_bug_switches::with(self.bug, || story::run(&plan, keep)));
+        simulation.spawn(run).expect("a thread can be started");
+        let verdict = await_verdict(&end);
         match &verdict {
             Ok(figures) => println!("seed {seed} passed: {figures}"),
             Err(why) => println!("seed {seed} FAILED: {why}"),
@@ -109,13 +129,18 @@ impl Arguments {
 
     fn run_many(&self, count: u64) -> bool {
         let seeds = Mutex::new(self.seed..self.seed + count);
-        let work = || {
-            let results =
-                std::iter::from_fn(|| seeds.lock().unwrap().next()).map(|it| self.in_process(it, &[]));
-            results.inspect(|(_, said)| println!("{said}")).filter(|(has_passed, _)| !has_passed).count()
+        let run = |seed| {
+            let (has_passed, said) = self.in_process(seed, &[]);
+            println!("{said}");
+            if self.until_failure && !has_passed {
+                *seeds.lock().unwrap() = 0..0;
+            }
+            has_passed
         };
-        let failed: usize = milena_host::thread::on_several(self.jobs, work).into_iter().sum();
-        println!("{} passed, {failed} failed", count - failed as u64);
+        let work = || Vec::from_iter(std::iter::from_fn(|| seeds.lock().unwrap().next()).map(run));
+        let results = milena_host::thread::on_several(self.jobs, work).concat();
+        let failed = results.iter().filter(|has_passed| !**has_passed).count();
+        println!("{} passed, {failed} failed", results.len() - failed);
         failed == 0
     }
 
@@ -156,6 +181,20 @@ impl Arguments {
             .chain(without)
             .chain(self.bug.map(|it| format!("--bug={it:?}")))
             .collect()
+    }
+}
+
+/// Work takes no simulated time, so a node that never rests stops the clock.
+fn await_verdict(end: &mpsc::Receiver<Result<String, String>>) -> Result<String, String> {
+    let mut before_ms = None;
+    loop {
+        if let Ok(verdict) = end.recv_timeout(LONGEST_STEP) {
+            return verdict;
+        }
+        let now_ms = world::NOW_MS.load(Ordering::Relaxed);
+        if before_ms.replace(now_ms) == Some(now_ms) {
+            return Err(format!("a process spins or hangs at {now_ms} ms"));
+        }
     }
 }
 

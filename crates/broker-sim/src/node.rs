@@ -13,25 +13,29 @@ use tracing::warn;
 
 use crate::machine::{Machine, Process};
 use crate::network::{Network, address};
-use crate::plan::Plan;
+use crate::plan::{Cluster, Plan, Survivors};
+use crate::raft::RAFT;
 
 pub const CLIENT_PORT: u16 = 9092;
 const PEER_PORT: u16 = 9093;
 /// No real file can have this path, so what bypasses the simulated disk finds nothing and writes nothing.
-const DATA_DIR: &str = "/proc/milena/data";
+pub const DATA_DIR: &str = "/proc/milena/data";
 /// The end of the reason for which `milena serve` replaces its process by a new one.
 const ASKS_FOR_RESTART: &str = "start this node again";
+const CLUSTER_ID: &str = "MkU3OEVBNTcwNTJENDM2Qg";
 const RESTART_MS: u64 = 100;
 
 pub struct Node {
     pub machine: Rc<Machine>,
-    settings: Vec<String>,
+    pub settings: Vec<String>,
     running: Option<Running>,
     /// The supervisor starts no process before.
     pub down_until_ms: u64,
     pub paused_until_ms: u64,
-    /// Its disk has lost writes, so it may stop. The file system is mounted again before the next start.
+    /// Its disk has lost writes, so it may stop.
     pub has_failed_disk: bool,
+    /// The cluster is beyond repair, so it may give up.
+    pub may_stop: bool,
 }
 
 struct Running {
@@ -43,16 +47,36 @@ struct Running {
 
 impl Node {
     pub fn new(plan: &Plan, id: usize) -> Self {
-        let voters = Vec::from_iter((1..=plan.voters).map(|it| format!("{it}@{}", address(it, PEER_PORT))));
-        let settings = vec![
+        let Cluster { voters, controllers, .. } = plan.cluster;
+        let list = Vec::from_iter((1..=voters).map(|it| format!("{it}@{}", address(it, PEER_PORT))));
+        let mut settings = vec![
             format!("node.id={id}"),
-            format!("listeners=PLAINTEXT://{}", address(id, CLIENT_PORT)),
-            format!("milena.peer.listener={}", address(id, PEER_PORT)),
-            format!("controller.quorum.voters={}", voters.join(",")),
+            format!("controller.quorum.voters={}", list.join(",")),
+            "offsets.topic.num.partitions=2".to_owned(),
+            milena_drill::table::BROKER_SETTING.to_owned(),
         ];
-        let (machine, down_until_ms) = (Machine::new(plan.seed, id), plan.starts_ms[id - 1]);
-        machine.sync_ms.set(plan.sync_ms);
-        Self { machine, settings, running: None, down_until_ms, paused_until_ms: 0, has_failed_disk: false }
+        let (clients, peers) = (address(id, CLIENT_PORT), address(id, PEER_PORT));
+        if id <= controllers {
+            settings.extend(
+                ["process.roles=controller", "controller.listener.names=CONTROLLER"].map(String::from),
+            );
+            settings.push(format!("listeners=CONTROLLER://{peers}"));
+        } else {
+            settings.extend([
+                format!("listeners=PLAINTEXT://{clients}"),
+                format!("milena.peer.listener={peers}"),
+            ]);
+            settings.extend((controllers == voters).then(|| "process.roles=broker".to_owned()));
+        }
+        Self {
+            machine: Machine::new(plan, id),
+            settings,
+            running: None,
+            down_until_ms: plan.starts_ms[id - 1],
+            paused_until_ms: 0,
+            has_failed_disk: false,
+            may_stop: false,
+        }
     }
 
     /// Gives the node its millisecond. An error is why it has stopped unasked.
@@ -72,7 +96,7 @@ impl Node {
             self.kill(network);
             self.down_until_ms = self.down_until_ms.max(now_ms + RESTART_MS);
             match end {
-                Err(why) if self.has_failed_disk || why.ends_with(ASKS_FOR_RESTART) => {
+                Err(why) if self.has_failed_disk || self.may_stop || why.ends_with(ASKS_FOR_RESTART) => {
                     warn!(node = self.machine.number, why, "the supervisor starts the node again");
                 }
                 Err(why) => return Err(format!("node {} has stopped unasked: {why}", self.machine.number)),
@@ -102,24 +126,35 @@ impl Node {
         network.lose_power(self.machine.number);
         self.kill(network);
         let mut dice = self.machine.dice.borrow_mut();
-        let keeps_some = dice.random_bool(0.5);
-        let keep =
-            |_: &_, synced, written| if keeps_some { dice.random_range(synced..=written) } else { synced };
-        self.machine.disk.borrow().lose_power(keep);
+        let disk = self.machine.disk.borrow();
+        match self.machine.cluster.survivors {
+            Survivors::None => disk.lose_power(|_, synced, _| synced),
+            Survivors::Beginnings => {
+                disk.lose_power(|_, synced, written| dice.random_range(synced..=written))
+            }
+            Survivors::AnySectors => disk.lose_sectors(|| dice.random_bool(0.5)),
+        }
         self.machine.booted_ms.set(self.machine.now_ms.get());
     }
 
     pub fn wipe(&mut self, network: &Network) {
         self.kill(network);
         self.machine.disk.replace(MemoryFs::new());
+        RAFT.with_borrow_mut(|it| it.lose_disk(self.machine.number));
     }
 
     fn start(&mut self, network: &Network) -> Result<(), String> {
-        if std::mem::take(&mut self.has_failed_disk) {
+        // Without a new mount, reads still find what a failed sync has lost.
+        if std::mem::take(&mut self.has_failed_disk) && self.machine.dice.borrow_mut().random_bool(0.5) {
             self.machine.disk.borrow().abort(|_, synced, _| synced);
         }
-        let sources =
-            Sources { set: self.settings.clone(), data_dir: Some(DATA_DIR.to_owned()), ..Sources::default() };
+        self.has_failed_disk = self.machine.disk.borrow().has_unreported_loss();
+        let sources = Sources {
+            set: self.settings.clone(),
+            environment: vec![("CLUSTER_ID".to_owned(), CLUSTER_ID.to_owned())],
+            data_dir: Some(DATA_DIR.to_owned()),
+            ..Sources::default()
+        };
         let loaded = sources.load().map_err(|error| error.to_string())?;
         let (stop, (ended, end)) = (CancellationToken::new(), oneshot::channel());
         let serving = serve(loaded, stop.clone());

@@ -1,151 +1,198 @@
 //! What a seed draws: the cluster, its settings, and the faults.
 
 use std::fmt;
+use std::ops::RangeInclusive;
+use std::time::Duration;
 
 use rand::RngExt;
-use rand::seq::IndexedRandom;
 
-use crate::randomness::{Dice, Use, dice};
+use crate::fault::{Fault, Kind, Step};
+use crate::randomness::{Dice, Use, dice, pick};
 
-/// The faults begin within this time after the start of the load.
-const FAULTS_WITHIN_MS: u64 = 8_000;
 /// Partitions of the topic at its creation.
 pub const PARTITIONS: i32 = 3;
+const CACHING: &str = "milena.write.caching";
+/// The faults begin within this time after the start of the load.
+const FAULTS_WITHIN_MS: u64 = 6_000;
+/// With the network's own delay, half of the longest round trip that the defaults bear.
+const LONGEST_DISTANCE_MS: i64 = 148;
+/// Longer than work may stand still.
+const LASTING_MS: u64 = 40_000;
 
-pub struct Plan {
-    pub seed: u64,
+#[derive(Debug, Clone, Copy)]
+pub struct Cluster {
     pub nodes: usize,
+    /// The first so many nodes.
     pub voters: usize,
-    /// When each node first starts.
-    pub starts_ms: Vec<u64>,
+    /// The first so many nodes are no brokers.
+    pub controllers: usize,
+    /// The first so many nodes are `distance_ms` away from all others, in each direction.
+    pub distant: usize,
+    pub distance_ms: i64,
+    pub lost_per_mille: u32,
     /// The longest time of a sync on a sound disk.
     pub sync_ms: u64,
+    pub takes_direct_writes: bool,
+    pub survivors: Survivors,
+    /// See [`milena_host::shortened`].
+    pub divisor: u64,
+}
+
+/// What a loss of power leaves of the writes that were not synced.
+#[derive(Debug, Clone, Copy)]
+pub enum Survivors {
+    None,
+    Beginnings,
+    AnySectors,
+}
+
+#[derive(Clone)]
+pub struct Plan {
+    pub seed: u64,
+    pub cluster: Cluster,
+    /// When each node first starts.
+    pub starts_ms: Vec<u64>,
     pub topic_settings: Vec<(String, String)>,
-    /// In the order of their times.
     pub faults: Vec<Fault>,
+    pub sequel: Option<Sequel>,
+    /// The usual pause of each client.
+    pub pause: Duration,
 }
 
+/// What happens to the stopped cluster after the verdict on the faults.
 #[derive(Debug, Clone)]
-pub struct Fault {
-    /// It stays the same when other faults are left out.
-    pub number: usize,
-    pub at_ms: u64,
-    pub lasts_ms: u64,
-    pub node: usize,
-    pub kind: Kind,
+pub enum Sequel {
+    /// All volumes are put back to snapshots, each from its own time of the load.
+    Restore { snapshots_ms: Vec<u64> },
+    /// All nodes but the last voter return first, and are empty.
+    LostMajority { may_found: bool },
 }
 
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Kind {
-    Kill,
-    Stop,
-    Pause,
-    /// In the middle of a change of a file, after so many others.
-    PowerLoss {
-        after_changes: u64,
-    },
-    PowerLossOfAll,
-    Wipe,
-    FailedSync,
-    SlowDisk {
-        sync_ms: u64,
-    },
-    StalledDisk,
-    ClockJump {
-        by_ms: i64,
-    },
-    /// From the other nodes, and perhaps from the clients.
-    Isolate {
-        from_clients: bool,
-    },
-    Cut {
-        other: usize,
-    },
-    SlowLinks {
-        delay_ms: i64,
-    },
-    Operator(Step),
-}
+impl Cluster {
+    pub fn brokers(&self) -> RangeInclusive<usize> {
+        self.controllers + 1..=self.nodes
+    }
 
-/// What an operator asks of the cluster.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Step {
-    Reassign { partition: i32, replicas: Vec<i32> },
-    AddPartition,
+    fn draw(dice: &mut Dice) -> Self {
+        let others = [(4, 3, 0), (5, 3, 0), (5, 5, 0), (4, 3, 1), (6, 3, 3)];
+        let (nodes, voters, controllers) =
+            if dice.random_bool(0.6) { (3, 3, 0) } else { pick(dice, &others) };
+        let distant = pick(dice, &[0, 0, 0, 0, 0, 0, 1, nodes]);
+        Self {
+            nodes,
+            voters,
+            controllers,
+            distant,
+            distance_ms: if distant > 0 { pick(dice, &[10, 50, LONGEST_DISTANCE_MS]) } else { 0 },
+            lost_per_mille: if dice.random_bool(0.1) { 10 } else { 0 },
+            sync_ms: pick(dice, &[1, 8, 8, 60]),
+            takes_direct_writes: dice.random_bool(0.7),
+            survivors: pick(dice, &[Survivors::None, Survivors::Beginnings, Survivors::AnySectors]),
+            divisor: pick(dice, &[16, 64, 256]),
+        }
+    }
 }
 
 impl Plan {
     pub fn of(seed: u64) -> Self {
         let dice = &mut dice(seed, Use::Plan);
-        let (nodes, voters) = pick(dice, &[(3, 3), (3, 3), (3, 3), (4, 3), (5, 3), (5, 5)]);
-        let starts_ms = (0..nodes).map(|_| pick(dice, &[0, 0, 30, 400, 2_000])).collect();
+        let cluster = Cluster::draw(dice);
+        let starts_ms = (0..cluster.nodes).map(|_| pick(dice, &[0, 0, 30, 400, 2_000])).collect();
+        let faults = match dice.random_range(0..40) {
+            0 => lasting(dice, &cluster, 2),
+            1 | 2 => lasting(dice, &cluster, 1),
+            3..6 => {
+                let first = lasting(dice, &cluster, 1);
+                passing(dice, &cluster, first)
+            }
+            _ => passing(dice, &cluster, Vec::new()),
+        };
+        let sequel = match dice.random_range(0..20) {
+            _ if faults.iter().any(|it| it.kind == Kind::Wipe) => None,
+            0 | 1 => {
+                let (first_ms, within_ms) =
+                    (dice.random_range(0..FAULTS_WITHIN_MS), pick(dice, &[1, 100, 2_000]));
+                let times = (0..cluster.nodes).map(|_| first_ms + dice.random_range(0..within_ms));
+                Some(Sequel::Restore { snapshots_ms: times.collect() })
+            }
+            2 => Some(Sequel::LostMajority { may_found: dice.random_bool(0.6) }),
+            _ => None,
+        };
+        let caches = sequel.is_none() && dice.random_bool(0.25);
         let settings = [
             ("segment.ms", pick(dice, &["1000", "604800000"])),
             ("index.interval.bytes", pick(dice, &["64", "4096"])),
         ];
-        let topic_settings = settings.map(|(name, value)| (name.to_owned(), value.to_owned())).into();
-        let mut times =
-            Vec::from_iter((0..dice.random_range(2..=8)).map(|_| dice.random_range(0..FAULTS_WITHIN_MS)));
-        times.sort_unstable();
-        let mut faults = Vec::<Fault>::new();
-        for (number, mut at_ms) in times.into_iter().enumerate() {
-            // A second fault often comes while the cluster handles the first.
-            if let Some(last) = faults.last().filter(|_| dice.random_bool(0.3)) {
-                at_ms = at_ms.min(last.at_ms + dice.random_range(0..300));
-            }
-            let node = dice.random_range(1..=nodes);
-            let kind = match Kind::draw(dice, nodes, node) {
-                // With a minimum of two in-sync replicas, a second lost disk may lose records.
-                Kind::Wipe if faults.iter().any(|it| it.kind == Kind::Wipe) => Kind::Kill,
-                kind => kind,
-            };
-            let longest_ms = pick(dice, &[300, 2_000, 2_000, 8_000]);
-            faults.push(Fault { number, at_ms, lasts_ms: dice.random_range(1..=longest_ms), node, kind });
-        }
-        Self { seed, nodes, voters, starts_ms, sync_ms: pick(dice, &[1, 8, 60]), topic_settings, faults }
+        let settings = settings.into_iter().chain(caches.then_some((CACHING, "true")));
+        let topic_settings = settings.map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
+        let is_busy = faults[0].lasts_ms < LASTING_MS && dice.random_bool(0.3);
+        let pause = Duration::from_millis(if is_busy { 60 } else { 250 });
+        Self { seed, cluster, starts_ms, topic_settings, faults, sequel, pause }
+    }
+
+    /// Whether the promises say that work goes on when only one fault is left. A lost disk or vote counts as a second.
+    pub fn bears_one_fault(&self) -> bool {
+        let lasts = |kind: &Kind| matches!(kind, Kind::Wipe | Kind::Operator(Step::ChangeVote));
+        self.lost_caches() == 0 && !self.faults.iter().any(|it| lasts(&it.kind))
+    }
+
+    /// Whether the topic may lose acknowledged records, apart from those of transactions.
+    pub fn may_lose_records(&self) -> bool {
+        self.lost_caches() >= 2
+    }
+
+    /// Between two nodes, in one direction.
+    pub fn longest_delay(&self) -> Duration {
+        let of = |it: &Fault| if let Kind::SlowLinks { delay_ms } = it.kind { delay_ms } else { 0 };
+        Duration::from_millis((self.cluster.distance_ms + self.faults.iter().map(of).sum::<i64>()) as u64)
+    }
+
+    fn lost_caches(&self) -> usize {
+        let caches = self.topic_settings.iter().any(|it| it.0 == CACHING);
+        self.faults.iter().filter(|_| caches).map(|it| it.kind.lost_caches()).sum()
     }
 }
 
-impl Kind {
-    fn draw(dice: &mut Dice, nodes: usize, node: usize) -> Self {
-        match dice.random_range(0..18) {
-            0 | 1 => Self::Kill,
-            2 => Self::Stop,
-            3 | 4 => Self::Pause,
-            5 | 6 => Self::PowerLoss { after_changes: dice.random_range(0..20) },
-            7 => Self::PowerLossOfAll,
-            8 => Self::Wipe,
-            9 => Self::FailedSync,
-            10 => Self::SlowDisk { sync_ms: pick(dice, &[20, 200]) },
-            11 => Self::StalledDisk,
-            12 => Self::ClockJump { by_ms: pick(dice, &[-3_600_000, -5_000, 5_000, 400 * 86_400_000]) },
-            13 => Self::Isolate { from_clients: dice.random_bool(0.5) },
-            14 => Self::Cut { other: (node + dice.random_range(0..nodes - 1)) % nodes + 1 },
-            15 => Self::SlowLinks { delay_ms: pick(dice, &[10, 60, 300]) },
-            16 => {
-                let replicas = (0..3).map(|at| ((node + at) % nodes + 1) as i32).collect();
-                Self::Operator(Step::Reassign { partition: dice.random_range(0..PARTITIONS), replicas })
-            }
-            _ => Self::Operator(Step::AddPartition),
+/// Adds several short faults, which may overlap.
+fn passing(dice: &mut Dice, cluster: &Cluster, mut faults: Vec<Fault>) -> Vec<Fault> {
+    let mut times =
+        Vec::from_iter((0..dice.random_range(2..=8)).map(|_| dice.random_range(0..FAULTS_WITHIN_MS)));
+    times.sort_unstable();
+    for mut at_ms in times {
+        // A second fault often comes while the cluster handles the first.
+        if let Some(last) = faults.last().filter(|_| dice.random_bool(0.3)) {
+            at_ms = at_ms.min(last.at_ms + dice.random_range(0..300));
         }
+        // A lost disk beside another one may lose records, and beside a removed voter the majority.
+        let has = |fits: fn(&Kind) -> bool| faults.iter().any(|it| fits(&it.kind));
+        let kind = match Kind::draw(dice, cluster) {
+            Kind::Wipe | Kind::Operator(Step::ChangeVote) if has(|it| *it == Kind::Wipe) => Kind::Kill,
+            Kind::Wipe if has(|it| *it == Kind::Operator(Step::ChangeVote)) => Kind::Kill,
+            kind => kind,
+        };
+        let longest_ms = pick(dice, &[300, 2_000, 2_000, 6_000]);
+        let lasts_ms = dice.random_range(1..=longest_ms);
+        faults.push(Fault::draw(dice, cluster, faults.len(), (at_ms, lasts_ms), kind));
     }
+    faults
+}
+
+fn lasting(dice: &mut Dice, cluster: &Cluster, count: usize) -> Vec<Fault> {
+    let fault = |number| {
+        let kind = match Kind::draw_lasting(dice, cluster) {
+            Kind::SlowLinks { .. } => Kind::SlowLinks { delay_ms: LONGEST_DISTANCE_MS - cluster.distance_ms },
+            kind => kind,
+        };
+        let at_ms = dice.random_range(0..FAULTS_WITHIN_MS / 2);
+        Fault::draw(dice, cluster, number, (at_ms, LASTING_MS), kind)
+    };
+    (0..count).map(fault).collect()
 }
 
 impl fmt::Display for Plan {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { seed, nodes, voters, sync_ms, faults, .. } = self;
-        write!(out, "seed {seed}: {nodes} nodes, {voters} voters, syncs of up to {sync_ms} ms")?;
-        faults.iter().try_for_each(|it| write!(out, "\n{it}"))
+        write!(out, "seed {}: {:?}\ntopic: {:?}", self.seed, self.cluster, self.topic_settings)?;
+        self.faults.iter().try_for_each(|it| write!(out, "\n{it}"))?;
+        self.sequel.iter().try_for_each(|it| write!(out, "\nafterwards: {it:?}"))
     }
-}
-
-impl fmt::Display for Fault {
-    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { number, at_ms, lasts_ms, node, kind } = self;
-        write!(out, "fault {number} at {at_ms} ms of the load, for {lasts_ms} ms, node {node}: {kind:?}")
-    }
-}
-
-fn pick<T: Copy>(dice: &mut Dice, among: &[T]) -> T {
-    *among.choose(dice).expect("there is a choice")
 }

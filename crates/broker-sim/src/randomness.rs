@@ -7,6 +7,7 @@
 use std::sync::Mutex;
 
 use rand::rngs::Xoshiro256PlusPlus;
+use rand::seq::IndexedRandom;
 use rand::{Rng, SeedableRng};
 
 pub type Dice = Xoshiro256PlusPlus;
@@ -30,6 +31,10 @@ pub fn dice(seed: u64, of: Use) -> Dice {
         Use::Machine(number) => 3 + number as u64,
     };
     Dice::seed_from_u64(seed ^ (stream << 56))
+}
+
+pub fn pick<T: Clone>(dice: &mut Dice, among: &[T]) -> T {
+    among.choose(dice).expect("there is a choice").clone()
 }
 
 /// A thread keeps the keys of its first hash map, so the simulation needs a thread that starts after this call.

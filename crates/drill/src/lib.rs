@@ -29,7 +29,7 @@ mod setup;
 mod shape;
 mod stats;
 mod system;
-mod table;
+pub mod table;
 mod transactor;
 mod writer;
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Mutex;
 
-use milena_history_check::{Event, History, Micros};
+use milena_history_check::{Event, History, Micros, Outcome};
 use milena_host::Instant;
 
 /// Collects the events of one round. Bounded by the length of the round and the rate of its load.
@@ -32,6 +32,14 @@ impl Recorder {
     /// Takes note of an event.
     pub fn record(&self, event: Event) {
         self.events.lock().unwrap().push(event);
+    }
+
+    /// When the latest record was acknowledged that has not been taken.
+    pub fn latest_ack(&self) -> Option<Micros> {
+        self.events.lock().unwrap().iter().rev().find_map(|event| match event {
+            Event::Send(it) if matches!(it.outcome, Outcome::Acked { .. }) => Some(it.ended),
+            _ => None,
+        })
     }
 
     /// Takes note of `count` errors that `client` saw.

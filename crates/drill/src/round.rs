@@ -92,10 +92,10 @@ pub async fn run(plan: &Plan, number: usize, under_test: &mut ClusterUnderTest<'
     let (is_writing, mut table_writer) = (watch::Sender::new(true), JoinSet::new());
     if plan.fault == Fault::PowerLossAll {
         if number == 1 {
-            table::create(client).await?;
+            table::create(client, table::name()).await?;
         }
         let client = access.connect(load::options(&shape)).await?;
-        table_writer.spawn(table::write(client, number, is_writing.subscribe()));
+        table_writer.spawn(table::write(client, table::name(), number, table::PAUSE, is_writing.subscribe()));
     }
     let (probes, zombie_probes) = setup::open_probes(plan, &led, victim, &ids, &access, &recorder).await?;
     // Vary the fault's timing relative to the brokers' periodic work.
@@ -163,7 +163,7 @@ pub async fn run(plan: &Plan, number: usize, under_test: &mut ClusterUnderTest<'
     is_writing.send_replace(false);
     if let Some((loss, acknowledged)) = power_loss.as_mut().zip(table_writer.join_all().await.pop()) {
         under_test.table.extend(acknowledged?);
-        loss.compaction = table::compare(client, &under_test.table, plan.timeout).await?;
+        loss.compaction = table::compare(client, table::name(), &under_test.table, plan.timeout).await?;
     }
     last_read(client, &shape, &recorder, plan.timeout).await?;
     let _ = committer::fetch_committed(client, &topic, &recorder).await;

@@ -17,7 +17,8 @@ use crate::record::{payload, value_of};
 /// A key is not written again after these values, so that no later one hides a loss.
 const VALUES_OF_KEY: u64 = 8;
 const VALUE_BYTES: usize = 1_000;
-const PAUSE: Duration = Duration::from_millis(10);
+/// Between two writes of a drill.
+pub const PAUSE: Duration = Duration::from_millis(10);
 /// Short segments, so that each start finds some to compact.
 const SETTINGS: [(&str, &str); 3] =
     [("cleanup.policy", "compact"), ("segment.ms", "300"), ("min.cleanable.dirty.ratio", "0.01")];
@@ -41,10 +42,9 @@ pub fn name() -> String {
     format!("drill-table-{}", std::process::id())
 }
 
-pub async fn create(client: &Client) -> Outcome {
+pub async fn create(client: &Client, name: String) -> Outcome {
     let configs = SETTINGS.map(|(name, value)| (name.into(), value.into())).into();
-    let new =
-        topics::NewTopic { name: name(), partitions: 1, replication_factor: -1, assignment: vec![], configs };
+    let new = topics::NewTopic { name, partitions: 1, replication_factor: -1, assignment: vec![], configs };
     topics::create(client, &new, false).await?;
     Ok(())
 }
@@ -52,11 +52,13 @@ pub async fn create(client: &Client) -> Outcome {
 /// Writes keys of this `round` while `is_writing`.
 pub async fn write(
     client: Client,
+    topic: String,
     round: usize,
+    pause: Duration,
     mut is_writing: watch::Receiver<bool>,
 ) -> Outcome<Acknowledged> {
     let options = ProducerOptions { linger: Duration::ZERO, ..ProducerOptions::default() };
-    let (producer, topic) = (Producer::start(&client, options).await?, name());
+    let producer = Producer::start(&client, options).await?;
     let mut acknowledged = Acknowledged::new();
     for number in 0.. {
         let (key, value) = (format!("{round}-{}", number / VALUES_OF_KEY), payload(number, VALUE_BYTES));
@@ -71,14 +73,19 @@ pub async fn write(
             sent = async { producer.send(record).await?.wait().await } => sent.is_ok(),
         };
         acknowledged.extend(is_acknowledged.then_some((key, number)));
-        tokio::time::sleep(PAUSE).await;
+        tokio::time::sleep(pause).await;
     }
     Ok(acknowledged)
 }
 
 /// Reads the whole topic, and compares it with what was `acknowledged` in all rounds.
-pub async fn compare(client: &Client, acknowledged: &Acknowledged, timeout: Duration) -> Outcome<Compaction> {
-    let (partition, deadline) = ((name(), 0), Instant::now() + timeout);
+pub async fn compare(
+    client: &Client,
+    topic: String,
+    acknowledged: &Acknowledged,
+    timeout: Duration,
+) -> Outcome<Compaction> {
+    let (partition, deadline) = ((topic, 0), Instant::now() + timeout);
     let asked = [TopicPartition::new(&*partition.0, 0)];
     let end = crate::last_read::ends(client, &asked, deadline).await?.into_values().sum();
     let start = [(partition.clone(), OffsetSpec::Earliest)];

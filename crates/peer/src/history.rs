@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Mutex;
 
+use milena_bug_switches::{Bug, is_on};
 use milena_host::Instant;
 use milena_quorum::{Founding, NodeId};
 use tokio::sync::watch;
@@ -74,6 +75,7 @@ impl Guard {
     pub(crate) fn refuses(&self, caller: NodeId, founding: Option<Founding>, directories: &str) -> bool {
         let is_same = self.founding().zip(founding).and_then(|(ours, theirs)| ours.is_same_as(theirs));
         let refuses = is_same.map_or_else(|| self.has_other_directories(caller, directories), |it| !it);
+        let refuses = refuses && !is_on(Bug::IgnoreFounding);
         self.note(caller, refuses);
         if refuses && self.knows(caller) {
             self.history.replaced.send_if_modified(|it| it.insert(caller));

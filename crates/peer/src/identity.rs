@@ -3,6 +3,7 @@
 use crate::history::{Guard, History, OTHER_HISTORY, ReadFounding};
 use crate::peer_stream::Caller;
 use crate::security::PeerSecurity;
+use milena_bug_switches::{Bug, is_on};
 use milena_host::Instant;
 use milena_levels::Level;
 use milena_quorum::{Founding, NodeId};
@@ -107,7 +108,9 @@ impl Identity {
         self.check(request)?;
         let theirs = parsed(request.metadata(), FOUNDING).unwrap_or(Founding::UNNAMED);
         match self.founding() {
-            Some(ours) if ours != theirs => Err(Status::failed_precondition("this node keeps its entries")),
+            Some(ours) if ours != theirs && !is_on(Bug::IgnoreFounding) => {
+                Err(Status::failed_precondition("this node keeps its entries"))
+            }
             _ => Ok(()),
         }
     }

@@ -29,12 +29,15 @@ pub fn address(machine: usize, port: u16) -> SocketAddr {
 #[derive(Clone)]
 pub struct Network(Arc<Mutex<State>>);
 
-/// What is wrong between two machines.
+/// What is wrong on the way from one machine to another.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Link {
     /// The number of faults that cut it.
     pub cuts: i32,
     pub delay_ms: i64,
+    pub lost_per_mille: u32,
+    /// A longer write never arrives.
+    pub longest_bytes: Option<usize>,
 }
 
 struct State {
@@ -118,8 +121,8 @@ impl Network {
         }
     }
 
-    pub fn change_link(&self, (one, other): (usize, usize), change: impl FnOnce(&mut Link)) {
-        change(self.lock().links.entry((one.min(other), one.max(other))).or_default());
+    pub fn change_link(&self, way: (usize, usize), change: impl FnOnce(&mut Link)) {
+        change(self.lock().links.entry(way).or_default());
     }
 
     /// The kernel closes what the process has left open.
@@ -150,8 +153,7 @@ impl Network {
 
 impl State {
     fn link(&self, end: &End) -> Link {
-        let machines = (end.machine.min(end.remote), end.machine.max(end.remote));
-        self.links.get(&machines).copied().unwrap_or_default()
+        self.links.get(&(end.machine, end.remote)).copied().unwrap_or_default()
     }
 
     fn is_reachable(&self, end: &End) -> bool {
@@ -175,7 +177,12 @@ impl State {
         while let Some(end) = self.ends.get(&id)
             && end.sent.front().is_some_and(|it| it.0 <= self.now_ms)
         {
-            if !self.is_reachable(end) {
+            let link = self.link(end);
+            let is_long = matches!(&end.sent[0].1, Segment::Data(it) if link.longest_bytes.is_some_and(|most| it.len() > most));
+            if !self.is_reachable(end)
+                || is_long
+                || (link.lost_per_mille > 0 && self.dice.random_ratio(link.lost_per_mille, 1_000))
+            {
                 self.retransmit(id);
                 break;
             }
