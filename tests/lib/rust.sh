@@ -59,7 +59,8 @@ fresh_seeds() {
 # Unoptimised, a seed takes seven times as long.
 fresh_broker_seeds() {
     local optimised=(--locked --quiet --profile sim -p milena-broker-sim)
-    cargo test "${optimised[@]}" && cargo run "${optimised[@]}" -- --seed "$seed" --seeds 200 --jobs 2
+    cargo test "${optimised[@]}" -- --include-ignored &&
+        cargo run "${optimised[@]}" -- --seed "$seed" --seeds 200 --jobs 2
 }
 
 # Type-checks a copy of each fuzz crate, with the workspace's versions of the libraries and without libFuzzer's C++.

@@ -67,7 +67,7 @@ impl Clients {
             table::write(self.client().await?, table.clone(), 0, 2 * shape.pause, is_writing.subscribe());
         let (values, long_commits) =
             (tokio::spawn(values), tokio::spawn(commit_long(self.client().await?, topic)));
-        let mut progress = Progress::new(topic, &recorder, operator);
+        let mut progress = Progress::new(&self.plan, topic, &recorder, operator);
         progress.resumes().await.map_err(|why| format!("before the faults: {why}"))?;
         let (_, began, mut partitions) = (has_begun.send(Arc::clone(&recorder)), recorder.now(), PARTITIONS);
         progress.expect(|_| false);

@@ -40,6 +40,7 @@ pub enum Kind {
     PowerLoss {
         after_changes: Option<u64>,
     },
+    /// The other nodes return within two seconds.
     PowerLossOfAll,
     Wipe,
     /// After so many changes of files, the disk loses what is not synced yet.

@@ -134,6 +134,8 @@ fn begin(world: &mut World, fault: &Fault) {
         if let Kind::Kill | Kind::Stop | Kind::PowerLoss { .. } | Kind::PowerLossOfAll | Kind::Wipe =
             fault.kind
         {
+            let is_late = node.machine.number == fault.node;
+            let until_ms = if is_late { until_ms } else { until_ms.min(world.now_ms + 2_000) };
             node.down_until_ms = node.down_until_ms.max(until_ms);
         }
     }

@@ -89,6 +89,7 @@ impl Node {
             return Ok(());
         };
         running.process.turn();
+        self.has_failed_disk |= self.machine.disk.borrow().has_unreported_loss();
         let end = running.end.try_recv();
         if self.machine.disk.borrow().is_dead() {
             self.lose_power(network);

@@ -51,7 +51,7 @@ impl Operator {
             }
             self.health().await
         };
-        until("the cluster is healthy", || heal()).await
+        until("the cluster is healthy", heal).await
     }
 
     pub async fn create(&self, topic: &str, configs: Vec<(String, String)>) -> Result<(), String> {

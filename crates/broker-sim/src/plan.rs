@@ -16,7 +16,9 @@ const CACHING: &str = "milena.write.caching";
 const FAULTS_WITHIN_MS: u64 = 6_000;
 /// With the network's own delay, half of the longest round trip that the defaults bear.
 const LONGEST_DISTANCE_MS: i64 = 148;
-/// Longer than work may stand still.
+/// Work may stand still for this time without an excuse, and without an alarm.
+pub const LONGEST_STALL: Duration = Duration::from_secs(30);
+/// Longer than that.
 const LASTING_MS: u64 = 40_000;
 
 #[derive(Debug, Clone, Copy)]
@@ -98,7 +100,7 @@ impl Plan {
         let dice = &mut dice(seed, Use::Plan);
         let cluster = Cluster::draw(dice);
         let starts_ms = (0..cluster.nodes).map(|_| pick(dice, &[0, 0, 30, 400, 2_000])).collect();
-        let faults = match dice.random_range(0..40) {
+        let mut faults = match dice.random_range(0..40) {
             0 => lasting(dice, &cluster, 2),
             1 | 2 => lasting(dice, &cluster, 1),
             3..6 => {
@@ -127,6 +129,11 @@ impl Plan {
         let topic_settings = settings.map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
         let is_busy = faults[0].lasts_ms < LASTING_MS && dice.random_bool(0.3);
         let pause = Duration::from_millis(if is_busy { 60 } else { 250 });
+        // Only a loss of power shows what a failed sync has cost.
+        if let Some(last) = faults.iter().rfind(|it| matches!(it.kind, Kind::FailedSync { .. })) {
+            let times = (last.at_ms + last.lasts_ms + dice.random_range(300..2_000), 100);
+            faults.push(Fault::draw(dice, &cluster, faults.len(), times, Kind::PowerLossOfAll));
+        }
         Self { seed, cluster, starts_ms, topic_settings, faults, sequel, pause }
     }
 
@@ -134,6 +141,13 @@ impl Plan {
     pub fn bears_one_fault(&self) -> bool {
         let lasts = |kind: &Kind| matches!(kind, Kind::Wipe | Kind::Operator(Step::ChangeVote));
         self.lost_caches() == 0 && !self.faults.iter().any(|it| lasts(&it.kind))
+    }
+
+    /// The longest time for which a kind of work may fail without an excuse. It includes the clients' time-outs.
+    pub fn longest_stall(&self) -> Duration {
+        let is_easy =
+            self.faults.len() == 1 && self.longest_delay().is_zero() && self.cluster.lost_per_mille == 0;
+        if is_easy { LONGEST_STALL / 2 } else { LONGEST_STALL }
     }
 
     /// Whether the topic may lose acknowledged records, apart from those of transactions.
@@ -180,6 +194,7 @@ fn passing(dice: &mut Dice, cluster: &Cluster, mut faults: Vec<Fault>) -> Vec<Fa
 fn lasting(dice: &mut Dice, cluster: &Cluster, count: usize) -> Vec<Fault> {
     let fault = |number| {
         let kind = match Kind::draw_lasting(dice, cluster) {
+            Kind::PowerLoss { .. } => Kind::PowerLossOfAll,
             Kind::SlowLinks { .. } => Kind::SlowLinks { delay_ms: LONGEST_DISTANCE_MS - cluster.distance_ms },
             kind => kind,
         };

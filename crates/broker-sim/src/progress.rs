@@ -8,16 +8,15 @@ use milena_history_check::{Event, History, Micros, Outcome, Settled};
 use tokio::time::sleep;
 
 use crate::operator::Operator;
-use crate::plan::PARTITIONS;
+use crate::plan::{LONGEST_STALL, PARTITIONS, Plan};
 
 pub const TRANSACTION: &str = "transaction";
-/// The longest time for which a kind of work may fail without an excuse.
-const LONGEST_STALL: Micros = 30_000_000;
 /// Health is asked during stalls of this length.
 const SUSPICIOUS_STALL: Micros = 10_000_000;
 const LOOK: Duration = Duration::from_millis(200);
 
 pub struct Progress<'a> {
+    plan: &'a Plan,
     recorder: &'a Recorder,
     operator: &'a Operator,
     pub history: History,
@@ -37,12 +36,12 @@ struct Work {
 }
 
 impl<'a> Progress<'a> {
-    pub fn new(topic: &str, recorder: &'a Recorder, operator: &'a Operator) -> Self {
+    pub fn new(plan: &'a Plan, topic: &str, recorder: &'a Recorder, operator: &'a Operator) -> Self {
         let writes = (0..PARTITIONS).map(|it| format!("write to {topic}-{it}"));
         let names = writes.chain([format!("commit of {topic}-committer"), TRANSACTION.to_owned()]);
         let works = names.map(|it| (it, Work { succeeded: recorder.now(), due: None })).collect();
         let (history, errors) = Default::default();
-        Self { recorder, operator, history, works, alarm: 0, longest_stall: 0, errors }
+        Self { plan, recorder, operator, history, works, alarm: 0, longest_stall: 0, errors }
     }
 
     /// Says which kinds of work have no excuse from now on.
@@ -67,12 +66,15 @@ impl<'a> Progress<'a> {
     pub async fn look(&mut self) -> Result<(), String> {
         sleep(LOOK).await;
         self.collect();
-        let now = self.recorder.now();
+        let (now, [limit, longest]) = (
+            self.recorder.now(),
+            [self.plan.longest_stall(), LONGEST_STALL].map(|it| it.as_micros() as Micros),
+        );
         for (name, Work { succeeded, due }) in &self.works {
-            let is_overdue = due.is_some_and(|it| now >= it.max(*succeeded) + LONGEST_STALL);
+            let is_overdue = due.is_some_and(|it| now >= it.max(*succeeded) + limit);
             if is_overdue || (now >= succeeded + SUSPICIOUS_STALL && self.alarm <= *succeeded) {
                 let health = self.operator.health().await;
-                if is_overdue || (health.is_ok() && now >= succeeded + LONGEST_STALL) {
+                if is_overdue || (health.is_ok() && now >= succeeded + longest) {
                     let (seconds, health) =
                         ((now - succeeded) / 1_000_000, health.err().unwrap_or("green".into()));
                     return Err(format!(

@@ -1,9 +1,6 @@
-//! The seeds that every build runs. `tests/run --full simulator` adds fresh ones.
+//! The seeds that every build runs. `tests/run --full simulator` adds the other known mistakes, and fresh seeds.
 
 use std::process::Command;
-
-/// Only its first fault, in which all three machines lose their power.
-const POWER_LOSS: &str = "--seed=248 --without=1,2,3";
 
 /// Whether the run has passed, and all that it has printed.
 fn run(flags: &str) -> (bool, String) {
@@ -12,21 +9,46 @@ fn run(flags: &str) -> (bool, String) {
     (output.status.success(), String::from_utf8(output.stdout).unwrap())
 }
 
+/// The search begins at the seed that has last noticed the mistake. That seed must pass without it.
+fn assert_noticed(bug: &str, seed: u64, how: &str) {
+    let (_, said) = run(&format!("--bug={bug} --seed={seed} --seeds=500 --until-failure"));
+    let line =
+        said.lines().find(|it| it.contains("FAILED")).unwrap_or_else(|| panic!("{bug} is not noticed"));
+    assert!(line.contains(how), "{bug}: {line}");
+    let (has_passed, said) = run(&format!("--seed={}", line.split(' ').nth(1).unwrap()));
+    assert!(has_passed, "{said}");
+}
+
 #[test]
 fn seed_repeats_its_trace_and_the_logs_of_its_nodes() {
-    let [(has_passed, first), (_, second)] = [(); 2].map(|()| run(&format!("{POWER_LOSS} --log=info")));
+    let [(has_passed, first), (_, second)] = [(); 2].map(|()| run("--seed=24 --log=info"));
     assert!(has_passed && first.contains("node 3 ") && first.contains("PowerLossOfAll"), "{first}");
     assert!(first == second, "{:?}", first.lines().zip(second.lines()).find(|(one, other)| one != other));
 }
 
 #[test]
-fn raft_log_that_is_not_synced_is_noticed() {
-    let (has_passed, said) = run(&format!("{POWER_LOSS} --bug=SkipRaftLogSync"));
-    assert!(!has_passed && said.starts_with("seed 248 FAILED") && !said.contains("panicked"), "{said}");
+fn brokers_survive_overlapping_faults() {
+    let (has_passed, said) = run("--seed=5 --seeds=2");
+    assert!(has_passed && said.ends_with("2 passed, 0 failed\n"), "{said}");
 }
 
 #[test]
-fn brokers_survive_overlapping_faults() {
-    let (has_passed, said) = run("--seed=8");
-    assert!(has_passed && said.contains("3 nodes, 8 faults"), "{said}");
+fn raft_log_that_is_not_synced_is_noticed() {
+    assert_noticed("SkipRaftLogSync", 2, "");
+}
+
+#[test]
+#[ignore = "takes minutes unoptimised: tests/run --full simulator"]
+fn other_mistakes_of_raft_and_of_foundings_are_noticed() {
+    for (bug, seed, how) in [
+        ("AckEntryBeforeSync", 9, ""),
+        ("VoteBeforeSync", 89, "vote"),
+        ("ReadWithoutQuorum", 2, "reads at entry"),
+        ("ReadByLease", 417, "reads at entry"),
+        ("FixedTimeLimits", 59, ""),
+        ("LeadWithoutCommits", 341, "no commit"),
+        ("IgnoreFounding", 26, "before-rollback"),
+    ] {
+        assert_noticed(bug, seed, how);
+    }
 }

@@ -76,7 +76,7 @@ impl World {
     fn restart(&mut self, node: usize) {
         let Node { registry, stored, .. } = &mut self.nodes[node];
         *registry = Registry::default();
-        registry.replay_stored(&mut stored.clone().into_iter()).expect("it was stored by the same code");
+        registry.replay_stored(stored.clone()).expect("it was stored by the same code");
     }
 
     fn change(&mut self, node: usize) {

@@ -134,7 +134,7 @@ fn the_simulation_of_groups_notices_offsets_that_are_stored_acknowledged_or_expi
         (Bug::AckFailedCommit, "is acknowledged"),
         (Bug::ExpireOffsetsInUse, "is in use"),
     ] {
-        let found = noticed(bug, LIMIT, |seed| hunt::groups(seed)).expect("it is noticed");
+        let found = noticed(bug, LIMIT, hunt::groups).expect("it is noticed");
         assert!(found.contains(how), "{found:?}");
     }
 }

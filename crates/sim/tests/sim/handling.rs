@@ -8,7 +8,7 @@ use milena_sim::handling::run;
 fn committed_records_outlive_what_is_done_to_one_log() {
     let (mut refusals, mut repairs, mut hidden_changes) = (0, 0, 0);
     for seed in 1..=if std::env::var_os("MILENA_TEST_FULL").is_some() { 200 } else { 20 } {
-        let (report, acts) = run(seed, None, &Options { trace: true, ..Options::default() });
+        let (report, acts) = run(seed, None, &Options { trace: true });
         let last = report.trace.rchunks(40).next().unwrap_or_default();
         assert_eq!(report.violation, None, "seed={seed}\n{}", last.join("\n"));
         (refusals, repairs) = (refusals + acts.refusals, repairs + acts.repairs);
