@@ -16,13 +16,17 @@ mod threads;
 mod world;
 
 use std::fmt;
+use std::fs::File;
+use std::io::Write;
+use std::num::NonZero;
 use std::path::PathBuf;
 use std::process::{Command, ExitCode};
 use std::sync::atomic::Ordering;
 use std::sync::{Mutex, mpsc};
 use std::time::Duration;
 
-use clap::Parser;
+use clap::error::ErrorKind;
+use clap::{CommandFactory, Parser};
 use milena_bug_switches::Bug;
 use milena_history_check::History;
 use tracing_subscriber::filter::{EnvFilter, filter_fn};
@@ -47,7 +51,7 @@ struct Arguments {
     seed: u64,
     /// Runs so many seeds, each in a process of its own.
     #[arg(long, value_name = "COUNT", conflicts_with_all = ["log", "history", "without", "shrink"])]
-    seeds: Option<u64>,
+    seeds: Option<NonZero<u64>>,
     /// Begins no further seed after one has failed.
     #[arg(long, requires = "seeds")]
     until_failure: bool,
@@ -57,7 +61,7 @@ struct Arguments {
     /// Prints the logs of all nodes in one order, with a filter such as `info`.
     #[arg(long, value_name = "FILTER")]
     log: Option<String>,
-    /// Writes the clients' history to this file.
+    /// Writes the clients' history to this file. It stays empty if the seed fails before the load has ended.
     #[arg(long, value_name = "FILE")]
     history: Option<PathBuf>,
     /// Leaves out the faults with these numbers.
@@ -75,21 +79,32 @@ struct Arguments {
 }
 
 fn bug(name: &str) -> Result<Bug, &'static str> {
-    Bug::ALL.iter().copied().find(|it| format!("{it:?}") == name).ok_or("no mistake has this name")
+    Bug::ALL
+        .iter()
+        .copied()
+        .find(|it| format!("{it:?}") == name)
+        .ok_or("no mistake has this name: see crates/bug-switches/src/lib.rs")
 }
 
 fn main() -> ExitCode {
     let arguments = Arguments::parse();
+    if let Some(number) = arguments.without.iter().find(|it| **it >= Plan::of(arguments.seed).faults.len()) {
+        refuse(format!("seed {} has no fault {number}: see --plan", arguments.seed));
+    }
     if arguments.plan {
         println!("{}", arguments.plan(&arguments.without));
         return ExitCode::SUCCESS;
     }
     let has_passed = match arguments.seeds {
-        Some(count) => arguments.run_many(count),
+        Some(count) => arguments.run_many(count.get()),
         None if arguments.shrink => arguments.shrink(),
         None => arguments.run_one(),
     };
     if has_passed { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+}
+
+fn refuse(why: String) -> ! {
+    Arguments::command().error(ErrorKind::InvalidValue, why).exit()
 }
 
 impl Arguments {
@@ -97,9 +112,11 @@ impl Arguments {
         let (seed, plan) = (self.seed, self.plan(&self.without));
         let stamp: fn(&mut Writer<'_>) -> fmt::Result = stamp;
         // Filters of single layers would let every span of openraft be built.
-        let wanted = format!("{},openraft=off,{}=trace", self.log.as_deref().unwrap_or("off"), raft::TARGET);
+        let asked = self.log.as_deref().unwrap_or("off");
+        let (wanted, shows_steps) =
+            (format!("openraft=off,{asked},{}=trace", raft::TARGET), asked.contains(raft::TARGET));
         let lines = tracing_subscriber::fmt::layer().with_ansi(false).with_timer(stamp);
-        let lines = lines.with_filter(filter_fn(|it| it.target() != raft::TARGET));
+        let lines = lines.with_filter(filter_fn(move |it| shows_steps || it.target() != raft::TARGET));
         tracing_subscriber::registry().with(lines).with(raft::Observer).with(EnvFilter::new(wanted)).init();
         std::panic::set_hook(Box::new(move |panic| {
             println!(
@@ -111,10 +128,14 @@ impl Arguments {
         }));
         randomness::seed_process(seed);
         let simulation = std::thread::Builder::new().stack_size(64 << 20);
-        let keep = move |history: &History| {
-            self.history.inspect(|it| {
-                std::fs::write(it, history.to_json_lines()).expect("the history can be written")
-            });
+        let create = |it: PathBuf| {
+            File::create(&it).unwrap_or_else(|error| refuse(format!("{}: {error}", it.display())))
+        };
+        let file = self.history.map(create);
+        let keep = |history: &History| {
+            file.map(|mut it| it.write_all(history.to_json_lines().as_bytes()))
+                .transpose()
+                .expect("the disk has room");
         };
         let (ended, end) = mpsc::channel();
         let run = move || ended.send(milena_bug_switches::with(self.bug, || story::run(&plan, keep)));

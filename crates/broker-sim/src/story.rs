@@ -144,7 +144,7 @@ fn lose_majority(world: &mut World, plan: &Plan, may_found: bool) -> Result<(), 
             node.settings.extend(may_found.then(|| "milena.founding.wait.ms=1000".to_owned()));
         }
     }
-    let wait_ms = if may_found { START_MS } else { FOUNDS_NEVER_MS };
+    let wait_ms = if may_found { 3 * START_MS } else { FOUNDS_NEVER_MS };
     world.nodes[kept].down_until_ms = now_ms + wait_ms;
     world.pass(wait_ms - 1)?;
     let has_founded = RAFT.take().elections() > 0;

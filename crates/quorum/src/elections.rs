@@ -43,9 +43,9 @@ impl Duty {
         let memberships = [&node.membership_config, &node.committed_membership_config];
         let mut voters = memberships.into_iter().flat_map(|it| it.membership().get_joint_config()).flatten();
         match node.state.is_leader() {
-            true if voters.any(|it| *it != node.id) => Self::Lead,
+            true => Self::Lead,
             false if voters.any(|it| *it == node.id) => Self::Campaign,
-            _ => Self::None,
+            false => Self::None,
         }
     }
 }
@@ -118,6 +118,7 @@ async fn campaign(raft: &Raft, outbound: &Outbound) -> Option<()> {
 /// Gives way if heartbeats reach a majority and entries do not, and ends a handover that has failed. Returns when the group has stopped.
 async fn lead(raft: &Raft, outbound: &Outbound) -> Option<()> {
     let (history, timing, mut stalled) = (&outbound.history, &outbound.history.timing, None);
+    let mut released = timing.released.subscribe();
     loop {
         sleep(CHECK_INTERVAL).await;
         let own = timing.standing(raft).await?;
@@ -125,6 +126,9 @@ async fn lead(raft: &Raft, outbound: &Outbound) -> Option<()> {
             // This is the only election that openraft lets a leader start, and only once its handover has timed out.
             let to_itself = TransferLeaderRequest::new(own.vote, history.node, None);
             let _ = unless_ended(raft, raft.handle_transfer_leader(to_itself)).await?;
+        } else if outbound.voters.borrow().len() == 1 {
+            // An idle node need not wake. But a handover may have been asked for just before the other voters left.
+            released.changed().await.ok()?;
         }
         let committed = history.summary().committed.map(|it| it.index);
         stalled = stalled.filter(|(at, _)| *at == committed).or(Some((committed, Instant::now())));
