@@ -7,21 +7,21 @@ use std::time::Duration;
 use milena_client::{Client, Target};
 use milena_drill::table;
 use milena_drill::workload::{Access, Load, LoadShape, Recorder, fetch_committed, last_read, options};
-use milena_history_check::{Event, History, Micros, Outcome};
+use milena_history_check::{Commit, Event, History, Micros, Outcome};
 use milena_wire::offset_commit::{
-    OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic,
+    OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic, OffsetCommitResponse,
 };
 use tokio::sync::mpsc::error::TryRecvError;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{sleep, timeout};
 
-use crate::fault::{Kind, Step};
+use crate::fault::{HEARTBEATS_PASS, Kind, Step};
 use crate::injector::Order;
 use crate::network::address;
 use crate::node::CLIENT_PORT;
 use crate::operator::{Operator, PATIENCE, text};
 use crate::plan::{PARTITIONS, Plan};
-use crate::progress::{Progress, TRANSACTION};
+use crate::progress::{LONG_COMMITTER, Progress, TRANSACTION};
 
 pub const TOPIC: &str = "load";
 const TABLE: &str = "table";
@@ -65,8 +65,10 @@ impl Clients {
         let load = Load::start(&self.access, &shape, &recorder).await.map_err(text)?;
         let values =
             table::write(self.client().await?, table.clone(), 0, 2 * shape.pause, is_writing.subscribe());
-        let (values, long_commits) =
-            (tokio::spawn(values), tokio::spawn(commit_long(self.client().await?, topic)));
+        let (values, long_commits) = (
+            tokio::spawn(values),
+            tokio::spawn(commit_long(self.client().await?, topic, Arc::clone(&recorder))),
+        );
         let mut progress = Progress::new(&self.plan, topic, &recorder, operator);
         progress.resumes().await.map_err(|why| format!("before the faults: {why}"))?;
         let (_, began, mut partitions) = (has_begun.send(Arc::clone(&recorder)), recorder.now(), PARTITIONS);
@@ -74,9 +76,7 @@ impl Clients {
         loop {
             match orders.try_recv() {
                 Ok(Order::OneFaultIsLeft(kind)) => {
-                    // A transaction needs the link between the coordinator and each of its leaders.
-                    let is_cut = matches!(kind, Kind::Cut { .. });
-                    progress.expect(|work| self.plan.bears_one_fault() && !(is_cut && work == TRANSACTION));
+                    progress.expect(|work| self.plan.bears_one_fault() && goes_on(work, &kind));
                 }
                 Ok(Order::Take(step, node)) => {
                     partitions += i32::from(step == Step::AddPartition);
@@ -137,6 +137,17 @@ impl Clients {
     }
 }
 
+/// Whether the brokers work around a fault.
+fn goes_on(work: &str, fault: &Kind) -> bool {
+    match fault {
+        // A transaction needs the link between the coordinator and each of its leaders.
+        Kind::Cut { .. } => work != TRANSACTION,
+        // A leader of partitions stays while its heartbeats pass and its followers' streams open.
+        Kind::LongWritesLost { above_bytes: HEARTBEATS_PASS, .. } => work.ends_with(LONG_COMMITTER),
+        _ => true,
+    }
+}
+
 fn shape(plan: &Plan, topic: &str) -> LoadShape {
     LoadShape {
         topic: topic.to_owned(),
@@ -150,13 +161,13 @@ fn shape(plan: &Plan, topic: &str) -> LoadShape {
 }
 
 /// Puts entries that are longer than a packet into the coordinator's log.
-async fn commit_long(client: Client, topic: &'static str) {
+async fn commit_long(client: Client, topic: &'static str, recorder: Arc<Recorder>) {
     let partition = OffsetCommitRequestPartition {
         committed_metadata: Some("m".repeat(4_000).into()),
         ..Default::default()
     };
     let request = OffsetCommitRequest {
-        group_id: "long".into(),
+        group_id: LONG_COMMITTER.into(),
         generation_id_or_member_epoch: -1,
         topics: vec![OffsetCommitRequestTopic {
             name: topic.into(),
@@ -165,13 +176,25 @@ async fn commit_long(client: Client, topic: &'static str) {
         }],
         ..Default::default()
     };
+    let code = |it: &OffsetCommitResponse| {
+        it.topics.iter().flat_map(|it| &it.partitions).map(|it| it.error_code).sum()
+    };
     loop {
-        // The progress of the other commits is judged.
-        let _ = client
-            .send_retrying(Target::Group("long"), request.clone(), COMMIT_BY_NAME, |it| {
-                it.topics.iter().flat_map(|it| &it.partitions).map(|it| it.error_code).next().unwrap_or(0)
-            })
-            .await;
+        let began = recorder.now();
+        let answer =
+            client.send_retrying(Target::Group(LONG_COMMITTER), request.clone(), COMMIT_BY_NAME, code).await;
+        if answer.is_ok_and(|it| code(&it) == 0) {
+            recorder.record(Event::Commit(Commit {
+                began,
+                ended: recorder.now(),
+                group: LONG_COMMITTER.to_owned(),
+                partition: format!("{topic}-0"),
+                committer: 0,
+                offset: 0,
+                transaction: None,
+                outcome: Outcome::Acked { offset: None, broker: None },
+            }));
+        }
         sleep(Duration::from_secs(1)).await;
     }
 }

@@ -7,6 +7,9 @@ use rand::RngExt;
 use crate::plan::{Cluster, PARTITIONS};
 use crate::randomness::{Dice, pick};
 
+/// Longer than a packet, and than a heartbeat that fills one.
+pub const HEARTBEATS_PASS: usize = 2_500;
+
 #[derive(Debug, Clone)]
 pub struct Fault {
     /// It stays the same when other faults are left out.
@@ -146,8 +149,11 @@ impl Kind {
             9 => Self::PowerLoss { after_changes: None },
             _ => {
                 let (outgoing, incoming) = pick(dice, &[(true, false), (false, true), (true, true)]);
-                // A padded heartbeat lies between these lengths.
-                Self::LongWritesLost { above_bytes: pick(dice, &[1_400, 2_500]), outgoing, incoming }
+                Self::LongWritesLost {
+                    above_bytes: pick(dice, &[1_400, HEARTBEATS_PASS]),
+                    outgoing,
+                    incoming,
+                }
             }
         }
     }

@@ -10,6 +10,8 @@ use tokio::time::sleep;
 use crate::operator::Operator;
 use crate::plan::{LONGEST_STALL, PARTITIONS, Plan};
 
+/// The group whose commits are longer than a packet.
+pub const LONG_COMMITTER: &str = "long";
 pub const TRANSACTION: &str = "transaction";
 /// Health is asked during stalls of this length.
 const SUSPICIOUS_STALL: Micros = 10_000_000;
@@ -38,7 +40,11 @@ struct Work {
 impl<'a> Progress<'a> {
     pub fn new(plan: &'a Plan, topic: &str, recorder: &'a Recorder, operator: &'a Operator) -> Self {
         let writes = (0..PARTITIONS).map(|it| format!("write to {topic}-{it}"));
-        let names = writes.chain([format!("commit of {topic}-committer"), TRANSACTION.to_owned()]);
+        let names = writes.chain([
+            format!("commit of {topic}-committer"),
+            format!("commit of {LONG_COMMITTER}"),
+            TRANSACTION.to_owned(),
+        ]);
         let works = names.map(|it| (it, Work { succeeded: recorder.now(), due: None })).collect();
         let (history, errors) = Default::default();
         Self { plan, recorder, operator, history, works, alarm: 0, longest_stall: 0, errors }
