@@ -2,6 +2,7 @@
 """Data directories are put back to snapshots, or started a second time elsewhere."""
 
 import concurrent.futures
+import itertools
 import json
 import shutil
 import socket
@@ -13,6 +14,7 @@ import crc32c
 import pytest
 from harness import mirrors, tiers, wire
 from harness.broker import KIND, Broker
+from harness.clocks import FAKETIME, shifted_by
 from harness.cluster import Cluster, start_together
 from harness.damage import assert_all_is_read, fill
 from harness.monitoring import PATIENT, milena, milena_json
@@ -432,8 +434,13 @@ def test_running_node_deletes_copies_after_a_week(tmp_path):
 
 
 @pytest.mark.full
-def test_records_of_a_leader_epoch_that_was_given_out_twice_are_set_aside(cluster):
+@pytest.mark.skipif(not FAKETIME, reason="needs faketime")
+def test_records_of_a_leader_epoch_that_was_given_out_twice_are_set_aside(cluster, tmp_path):
     first, second, third = cluster.brokers.values()
+    shift, hours = tmp_path / "shift", itertools.count(1)
+    for broker in cluster.brokers.values():
+        command = [*shifted_by(shift), *broker.milena_command()]
+        broker.milena_command = lambda command=command: command
 
     def go_on(topic, value, count):
         start_together(first, second)
@@ -453,6 +460,8 @@ def test_records_of_a_leader_epoch_that_was_given_out_twice_are_set_aside(cluste
             shutil.rmtree(broker.directory / "snapshot", ignore_errors=True)
             # A broker skips epochs if its files are younger than their times. A volume's snapshot has no such sign.
             shutil.copytree(broker.data, broker.directory / "snapshot", ignore=ignore, copy_function=shutil.copy)
+        # A start raises the epochs by its downtime, unless the clocks have gone back.
+        shift.write_text(f"-{next(hours)}h")
         epoch = go_on(topic, "rolled-back", 3)
         for broker in (third, second, first):
             broker.stop()
