@@ -8,6 +8,7 @@ use milena_config::topic_list::TopicToCreate;
 use milena_controller::failure_detection;
 use milena_listeners::sockets::Bound;
 use milena_listeners::tokens::Tokens;
+use milena_metadata::decide::brokers;
 use milena_metadata::{BrokerEpoch, Endpoint};
 use milena_replica_manager::cleaner::RunningCleaner;
 use milena_requests::api::services::Services;
@@ -25,7 +26,7 @@ use crate::node::first_topics::FirstTopics;
 use crate::node::first_users::{self, FirstUsers};
 use crate::node::import;
 use crate::node::member::{DiskWatches, Member};
-use crate::node::registration::{self, BrokerRegistration};
+use crate::node::registration::BrokerRegistration;
 use crate::node::replicas::{self, Replicas};
 use crate::node::restart_delay;
 use crate::node::services;
@@ -81,9 +82,7 @@ impl Broker {
         if member.controller.image().is_importing() {
             member.view.applied(import::await_end(member).await?).await;
         }
-        let created =
-            first_users::create(&member.config, &member.controller, member.data_dirs.first(), &users).await?;
-        member.view.applied(created).await;
+        member.view.applied(first_users::create(member, &users).await?).await;
         first_users::warn_of_dead_ends(&member.config, &bound, &member.view.image());
         if is_new_cluster {
             create_first_topics(member, create_topics).await?;
@@ -226,7 +225,7 @@ async fn unfence(
     }
     member.startup.enter("waiting to be unfenced");
     let config = member.settings.broker().clone();
-    let index = registration::unfence(&member.controller, &config, (member.broker(), epoch)).await?;
+    let ((), index) = member.change(|image| brokers::unfence(image, &config, member.broker(), epoch)).await?;
     Ok((everywhere, index))
 }
 
@@ -248,7 +247,9 @@ async fn create_first_topics(member: &mut Member, wanted: Vec<TopicToCreate>) ->
     if !wanted.is_empty() {
         let mut topics =
             FirstTopics { controller: member.controller.clone(), config: member.config.clone(), wanted };
-        member.view.applied(topics.create().await?).await;
+        let (outcomes, index) = member.change(|image| topics.decide(image)).await?;
+        topics.note(outcomes);
+        member.view.applied(index).await;
         member.tasks.spawn(task::critical_until("first topics", &member.shutdown, topics.await_brokers()));
     }
     Ok(())

@@ -2,7 +2,6 @@
 //! partition leaders while it is the active controller. It has no partitions.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use milena_cluster::liveness::Liveness;
 use milena_cluster::{ChangeError, Cluster, Committed, Explained, raft_leadership};
@@ -20,12 +19,9 @@ use tokio::time::Instant;
 use tracing::warn;
 
 use crate::node::member::{DiskWatches, Member};
-use crate::node::registration::Deadline;
+use crate::node::registration::{Deadline, RETRY_PAUSE};
 use crate::node::services;
 use crate::node::start::StartError;
-
-/// Pause before a registration that found no quorum is tried again.
-const PAUSE: Duration = Duration::from_millis(200);
 
 /// Registers the controller and starts its tasks on `control`.
 pub(crate) async fn start(member: &mut Member, control: &Handle) -> Result<DiskWatches, StartError> {
@@ -99,14 +95,14 @@ async fn register(member: &Member, own: &DedicatedController) -> Result<(), Star
     loop {
         let error = match try_to_register(member, own, deadline.at).await {
             Ok(()) => return Ok(()),
-            Err(ChangeError::Refused(refusal)) => return Err(Explained::from(&refusal).into()),
+            Err(ChangeError::Refused(refusal)) => return Err(refusal.into()),
             Err(error) if deadline.has_passed() => return Err(Explained::from(error).into()),
             Err(error) => error,
         };
         if !std::mem::replace(&mut is_logged, true) {
             warn!(reason = %error, "not registered yet; trying again");
         }
-        tokio::time::sleep(PAUSE).await;
+        tokio::time::sleep(RETRY_PAUSE).await;
     }
 }
 

@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
-use milena_cluster::{Controller, Explained};
+use milena_cluster::Controller;
 use milena_config::BrokerConfig;
 use milena_config::topic_list::TopicToCreate;
-use milena_metadata::decide::topics;
+use milena_metadata::decide::Decision;
+use milena_metadata::decide::topics::{self, CreateTopicsAnswer};
 use milena_metadata::{Image, Refusal};
 use tokio::time::Instant;
 use tracing::{debug, info, warn};
@@ -23,18 +24,18 @@ pub(crate) struct FirstTopics {
 }
 
 impl FirstTopics {
-    /// Creates the topics for which there are enough brokers, and keeps the others. Returns the metadata index that
-    /// contains them.
-    pub(crate) async fn create(&mut self) -> Result<u64, Explained> {
-        let decide = |image: &Image| {
-            // Another broker of the new cluster may have created them.
-            let absent: Vec<_> =
-                self.wanted.iter().filter(|topic| image.topic(&topic.name).is_none()).map(new).collect();
-            topics::create(image, &self.config, &absent, false, &mut milena_random::word)
-        };
-        let changed = self.controller.change(decide).await?;
+    /// Creates the topics for which there are enough brokers.
+    pub(crate) fn decide(&self, image: &Image) -> Result<Decision<CreateTopicsAnswer>, Refusal> {
+        // Another broker of the new cluster may have created them.
+        let absent: Vec<_> =
+            self.wanted.iter().filter(|topic| image.topic(&topic.name).is_none()).map(new).collect();
+        topics::create(image, &self.config, &absent, false, &mut milena_random::word)
+    }
+
+    /// Logs what was decided, and keeps the topics that need more brokers.
+    pub(crate) fn note(&mut self, outcomes: CreateTopicsAnswer) {
         let mut early = Vec::new();
-        for (name, outcome) in changed.answer {
+        for (name, outcome) in outcomes {
             match outcome {
                 Ok(created) => info!(topic = name, partitions = created.partitions, "topic created"),
                 Err(Refusal::TooFewBrokers { .. }) => early.push(name),
@@ -42,7 +43,6 @@ impl FirstTopics {
             }
         }
         self.wanted.retain(|topic| early.contains(&topic.name));
-        Ok(changed.index)
     }
 
     /// Creates the remaining topics when enough brokers have registered.
@@ -54,8 +54,9 @@ impl FirstTopics {
         let deadline = Instant::now() + TIMEOUT;
         while !self.wanted.is_empty() && Instant::now() < deadline {
             tokio::time::sleep(PAUSE).await;
-            if let Err(error) = self.create().await {
-                debug!(reason = error.message, "topics not created yet");
+            match self.controller.change(|image| self.decide(image)).await {
+                Ok(changed) => self.note(changed.answer),
+                Err(error) => debug!(reason = %error, "topics not created yet"),
             }
         }
         for topic in &self.wanted {

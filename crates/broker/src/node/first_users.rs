@@ -1,7 +1,6 @@
 //! Creates the first users of a cluster: those that `kafka-storage format --add-scram` has left in the data directory,
 //! those of `KAFKA_CLIENT_USERS`, and the administrator of `MILENA_BOOTSTRAP_USER`, who may do everything.
 
-use milena_cluster::{Controller, Explained};
 use milena_config::BrokerConfig;
 use milena_config::first_user::FirstUser;
 use milena_levels::Level;
@@ -9,13 +8,13 @@ use milena_listeners::sockets::Bound;
 use milena_metadata::decide::users;
 use milena_metadata::records::ScramCredentialSet;
 use milena_metadata::{Image, Refusal};
-use milena_replica_manager::data_dir::DataDir;
 use milena_security::{
     Acl, DEFAULT_ITERATIONS, ResourceType, ScramCredential, ScramHash, Secret, WILDCARD, random_text,
 };
 use milena_storage_format::stored_users;
 use tracing::{info, warn};
 
+use crate::node::member::Member;
 use crate::node::start::StartError;
 
 /// The first users that the settings name.
@@ -26,12 +25,8 @@ pub(crate) struct FirstUsers {
 }
 
 /// Creates the users if the cluster has never had any. Returns the metadata index that contains them.
-pub(crate) async fn create(
-    config: &BrokerConfig,
-    controller: &Controller,
-    data_dir: &DataDir,
-    users: &FirstUsers,
-) -> Result<u64, StartError> {
+pub(crate) async fn create(member: &Member, users: &FirstUsers) -> Result<u64, StartError> {
+    let (config, controller, data_dir) = (&member.config, &member.controller, member.data_dirs.first());
     let administrator = users.administrator.as_ref();
     let left = data_dir.first_users().map_err(StartError::data_dir(data_dir.root()))?;
     if left.is_none() && administrator.is_none() && users.others.is_empty() {
@@ -52,8 +47,7 @@ pub(crate) async fn create(
         let secret = milena_random::bytes::<32>().to_vec().into();
         let decide =
             |image: &Image| Ok::<_, Refusal>(users::create_first(image, &credentials, name, &secret));
-        let changed = controller.change(decide).await.map_err(Explained::from)?;
-        (index, is_first) = (changed.index, changed.answer);
+        (is_first, index) = member.change(decide).await?;
         for credential in credentials.iter().filter(|_| is_first) {
             info!(user = credential.user, mechanism = credential.hash.mechanism(), "user created");
         }

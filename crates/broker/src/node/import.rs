@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use milena_cluster::ChangeError;
 use milena_config::BrokerConfig;
 use milena_coordinators::groups::encode_import;
 use milena_group::ImportCommand;
@@ -103,7 +102,7 @@ pub(crate) async fn await_end(member: &Member) -> Result<u64, StartError> {
     let (absent, mut log) = (absent_brokers(&member.config), StepLog::new(&member.startup));
     let was_importing = member.controller.image().is_importing();
     loop {
-        let (missing, index) = change(member, |image| steps::end(image, &absent)).await?;
+        let (missing, index) = member.change(|image| steps::end(image, &absent)).await?;
         let Some(missing) = missing else {
             if was_importing {
                 info!(event = "node", "the import of Apache Kafka is complete");
@@ -158,15 +157,15 @@ impl Import<'_> {
                 Step::Load(reports) => {
                     self.log.enter("importing: loading topics, settings and users".to_owned());
                     let plan = self.plan(reports).await?;
-                    while !change(member, |image| steps::load(image, &plan)).await?.0 {}
+                    while !member.change(|image| steps::load(image, &plan)).await?.0 {}
                 }
                 Step::Supply(partitions) => {
                     self.supply(partitions, &image).await?;
-                    change(member, |image| Ok(steps::supplied(image, id))).await?;
+                    member.change(|image| Ok::<_, Refusal>(steps::supplied(image, id))).await?;
                 }
                 Step::Close => {
                     self.coordinate(&ImportCommand::last()).await;
-                    change(member, |image| Ok(steps::closed(image))).await?;
+                    member.change(|image| Ok::<_, Refusal>(steps::closed(image))).await?;
                 }
                 Step::Start => return Ok(()),
             }
@@ -187,10 +186,10 @@ impl Import<'_> {
         records: Vec<milena_metadata::Record>,
     ) -> Result<(), StartError> {
         let decide = |image: &Image| match image.index() == seen.index() {
-            true => Ok(Decision { records: records.clone(), answer: () }),
+            true => Ok::<_, Refusal>(Decision { records: records.clone(), answer: () }),
             false => Ok(Decision::unchanged(())),
         };
-        change(self.member, decide).await.map(drop)
+        self.member.change(decide).await.map(drop)
     }
 
     async fn plan(&self, reports: Reports) -> Result<Plan, StartError> {
@@ -237,21 +236,6 @@ impl Import<'_> {
             Some(propose_response::Outcome::Applied(_)) => Ok(()),
             other => Err(format!("node {leader} answers {other:?}")),
         }
-    }
-}
-
-/// Changes the metadata, however long the quorum takes. Returns the answer, and the index of an image with the change.
-async fn change<T>(
-    member: &Member,
-    mut decide: impl FnMut(&Image) -> Result<Decision<T>, Refusal>,
-) -> Result<(T, u64), StartError> {
-    loop {
-        match member.controller.change(&mut decide).await {
-            Ok(changed) => return Ok((changed.answer, changed.index)),
-            Err(ChangeError::Refused(refusal)) => return Err(refusal.into()),
-            Err(error) => warn!(%error, "importing: trying again"),
-        }
-        sleep(PAUSE).await;
     }
 }
 

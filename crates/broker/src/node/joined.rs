@@ -25,6 +25,7 @@ use tracing::{debug, info, warn};
 use crate::node::formation::{self, JoinService, Peering};
 use crate::node::other_history;
 use crate::node::quorum::Quorum;
+use crate::node::registration::Deadline;
 use crate::node::start::{StartError, check_meta, check_raft_log, restore_meta};
 
 /// Pause before the leader is asked again to confirm the membership.
@@ -202,10 +203,10 @@ impl MembershipRequest {
         }
         info!(node = %peering.join_service.node, "asking to be a member of the quorum");
         announced.await;
-        let asking = async { Ok::<_, StartError>(self.ask().await) };
+        let asking = async { Ok::<_, StartError>(self.ask(config).await) };
         match tokio::try_join!(asking, self.await_call(&peering.join_service, startup))? {
             // The call has come after the request's time-out.
-            (Err(_), true) => Ok(self.ask().await?),
+            (Err(_), true) => Ok(self.ask(config).await?),
             (added, _) => Ok(added?),
         }
     }
@@ -231,11 +232,15 @@ impl MembershipRequest {
         Ok(has_waited)
     }
 
-    async fn ask(&self) -> Result<(), MembersError> {
-        let deadline = Instant::now() + JOIN_TIMEOUT;
+    /// Waits for a quorum as long as a registration does.
+    async fn ask(&self, config: &BrokerConfig) -> Result<(), MembersError> {
+        let (deadline, mut for_quorum) =
+            (Instant::now() + JOIN_TIMEOUT, Deadline::new(config, &self.members));
         while let Err(refused) = self.members.change(&self.change).await {
             // Members are added one at a time, and all brokers of a new cluster may arrive together.
-            if Instant::now() > deadline {
+            if Instant::now() > deadline
+                && (matches!(refused, MembersError::Refused(_)) || for_quorum.has_passed())
+            {
                 return Err(refused);
             }
             debug!(%refused, "not a member yet");

@@ -1,12 +1,13 @@
 //! The part of a node that is independent of its roles: data directories, the quorums, contact to the other nodes,
 //! and monitoring of the disks.
 
+use std::fmt::Display;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use milena_cluster::liveness::{Liveness, broker};
-use milena_cluster::{Controller, Members};
+use milena_cluster::{ChangeError, Controller, Members};
 use milena_config::BrokerConfig;
 use milena_config::load::Loaded;
 use milena_controller::balancer::Balancer;
@@ -15,7 +16,8 @@ use milena_controller::{
     peer_mode,
 };
 use milena_log::MetaProperties;
-use milena_metadata::BrokerId;
+use milena_metadata::decide::Decision;
+use milena_metadata::{BrokerId, Image};
 use milena_monitoring::http::{self, HttpPort, Startup};
 use milena_peer::liveness::{Incarnation, Lease, RaftStatus};
 use milena_replica_manager::data_dirs::DataDirs;
@@ -29,11 +31,13 @@ use milena_share_manager::ShareQuorumTask;
 use tokio::runtime::Handle;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
+use tracing::warn;
 
 use crate::node::disk_stall::DiskStall;
 use crate::node::formation::Peering;
 use crate::node::joined::Joined;
 use crate::node::quorum::Quorum;
+use crate::node::registration::RETRY_PAUSE;
 use crate::node::start::{StartError, open_data_dirs};
 use crate::node::stop_grants::StopGrants;
 use crate::node::{expired_copies, floor, import, other_history, restart};
@@ -229,6 +233,24 @@ impl Member {
         let stall = stall.map_err(StartError::DiskWatch)?;
         stall.follow(self, liveness, control);
         Ok(DiskWatches { space, stall: Some(stall) })
+    }
+
+    /// Changes the metadata for the start, however long the quorum takes. After an attempt without an answer, `decide` may
+    /// find its own change. Returns the answer, and the index of an image with the change.
+    pub(crate) async fn change<T, R: Display + Into<StartError>>(
+        &self,
+        mut decide: impl FnMut(&Image) -> Result<Decision<T>, R>,
+    ) -> Result<(T, u64), StartError> {
+        loop {
+            match self.controller.change(&mut decide).await {
+                Ok(changed) => return Ok((changed.answer, changed.index)),
+                Err(ChangeError::Refused(refusal)) => return Err(refusal.into()),
+                Err(error) => warn!(reason = %error, "the start waits for a change of the metadata"),
+            }
+            if let Ok(reason) = tokio::time::timeout(RETRY_PAUSE, self.failed()).await {
+                return Err(StartError::Registration(reason));
+            }
+        }
     }
 
     /// Waits until one of the quorums has stopped on this node; returns the reason.

@@ -1,6 +1,5 @@
 //! Registers a process as the broker with its id, and creates the cluster metadata if there is none (KIP-631).
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use milena_cluster::liveness::Liveness;
@@ -9,9 +8,7 @@ use milena_config::BrokerConfig;
 use milena_controller::levels;
 use milena_log::MetaProperties;
 use milena_metadata::decide::brokers::{self, Kept, Registration};
-use milena_metadata::decide::{
-    broker_files, directories, downtime, longest_log, lost_ends, placement, protection,
-};
+use milena_metadata::decide::{broker_files, downtime, longest_log, lost_ends, placement, protection};
 use milena_metadata::{BrokerEpoch, BrokerId, Endpoint, Image, Refusal, Topic};
 use milena_quorum::GroupHandle;
 use milena_replica_manager::data_dirs::DataDirs;
@@ -23,8 +20,8 @@ use tracing::warn;
 use crate::node::formation::{JoinService, duplicate_node};
 use crate::node::member::Member;
 
-/// Pause before the registration is repeated if a live predecessor prevents it.
-const RETRY_PAUSE: Duration = Duration::from_millis(200);
+/// Pause before a step of the start is tried again.
+pub(crate) const RETRY_PAUSE: Duration = Duration::from_millis(200);
 
 /// Longest wait until the state of all other brokers is known: longer than the time after which a silent one counts as
 /// dead.
@@ -281,29 +278,6 @@ pub(crate) async fn taken_and_free(member: &Member) -> String {
             }
         }
     }
-}
-
-/// Reports `damaged` logs while the broker is still fenced, so that it is not elected for their records and no
-/// partition waits for it.
-pub(crate) async fn report_damaged(
-    controller: &Controller,
-    config: &BrokerConfig,
-    (id, epoch): (BrokerId, BrokerEpoch),
-    damaged: &BTreeSet<(Uuid, i32)>,
-) -> Result<(), Explained> {
-    if !damaged.is_empty() {
-        controller.change(|image| directories::found_damaged(image, config, id, epoch, damaged)).await?;
-    }
-    Ok(())
-}
-
-/// Unfences the broker after its registration. Returns the metadata index of the change.
-pub(crate) async fn unfence(
-    controller: &Controller,
-    config: &BrokerConfig,
-    (id, epoch): (BrokerId, BrokerEpoch),
-) -> Result<u64, Explained> {
-    Ok(controller.change(|image| brokers::unfence(image, config, id, epoch)).await?.index)
 }
 
 /// Renews the time from which a [downtime] would count.

@@ -3,10 +3,9 @@
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
 
-use milena_cluster::Explained;
 use milena_cluster::liveness::Liveness;
 use milena_group::TopicId;
-use milena_metadata::decide::{Decision, lost_ends};
+use milena_metadata::decide::{Decision, directories, lost_ends};
 use milena_metadata::{BrokerEpoch, Image, Refusal, Topic};
 use milena_peer::liveness::Lease;
 use milena_peer::replica::replica_service;
@@ -60,9 +59,12 @@ impl Replicas {
         let applier = Arc::clone(&replicas.applier);
         let opening = milena_host::thread::spawn_blocking(move || applier.start());
         let damaged = opening.await.expect("opening logs does not panic");
-        // Reported before the broker asks to be unfenced, because the controller may unfence it at once.
-        let config = member.settings.broker().clone();
-        registration::report_damaged(&member.controller, &config, (member.broker(), epoch), &damaged).await?;
+        // Reported while the broker is still fenced, so that it is not elected for their records and no partition waits
+        // for it. The controller may unfence it as soon as it asks.
+        if !damaged.is_empty() {
+            let (config, id) = (member.settings.broker().clone(), member.broker());
+            member.change(|image| directories::found_damaged(image, &config, id, epoch, &damaged)).await?;
+        }
         replicas.recover_short_logs(member).await?;
         let (data_dirs, first) = (&member.data_dirs, member.data_dirs.first());
         data_dirs
@@ -74,7 +76,7 @@ impl Replicas {
 
     /// Has those logs recovered that end before a record which a group has read. This finds a loss of which the data
     /// directory shows no sign. Tools may set any offset, so only those count that members commit with a leader epoch.
-    async fn recover_short_logs(&self, member: &Member) -> Result<(), Explained> {
+    async fn recover_short_logs(&self, member: &Member) -> Result<(), StartError> {
         let (image, id) = (member.controller.image(), member.broker());
         let mut partitions = image.stored_topics().flat_map(|topic| topic.iter());
         if !partitions.any(|(_, it)| it.elr == [id]) {
@@ -97,8 +99,7 @@ impl Replicas {
             lost_ends::recover_doubtful(image, id, is_short, &mut decision);
             Ok::<_, Refusal>(decision)
         };
-        member.controller.change(decide).await?;
-        Ok(())
+        member.change(decide).await.map(drop)
     }
 
     /// Starts the tasks of the replicas. The returned channel gets the reason once the broker cannot run without its failed

@@ -74,8 +74,7 @@ impl Server {
             }
             false => {
                 let watches = controller_role::start(&mut member, control).await?;
-                first_users::create(&member.config, &member.controller, member.data_dirs.first(), &users)
-                    .await?;
+                first_users::create(&member, &users).await?;
                 let elapsed_ms = began.elapsed().as_millis() as u64;
                 info!(elapsed_ms, "controller started");
                 Role::Controller(watches)

@@ -191,6 +191,12 @@ impl From<Explained> for StartError {
     }
 }
 
+impl From<milena_metadata::Refusal> for StartError {
+    fn from(refusal: milena_metadata::Refusal) -> Self {
+        Explained::from(&refusal).into()
+    }
+}
+
 /// Opens the directory with the metadata log, the only one of a dedicated controller.
 fn open_metadata_dir(config: &BrokerConfig) -> Result<DataDir, StartError> {
     let dir = metadata_dir(config);
