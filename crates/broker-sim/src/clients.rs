@@ -4,13 +4,12 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_client::{Client, Target};
+use milena_client::Client;
 use milena_drill::table;
-use milena_drill::workload::{Access, Load, LoadShape, Recorder, fetch_committed, last_read, options};
-use milena_history_check::{Commit, Event, History, Micros, Outcome};
-use milena_wire::offset_commit::{
-    OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic, OffsetCommitResponse,
+use milena_drill::workload::{
+    Access, Load, LoadShape, Recorder, commit_once, committers_group, fetch_committed, last_read, options,
 };
+use milena_history_check::{Event, History, Micros, Outcome};
 use tokio::sync::mpsc::error::TryRecvError;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{sleep, timeout};
@@ -25,8 +24,6 @@ use crate::progress::{LONG_COMMITTER, Progress, TRANSACTION};
 
 pub const TOPIC: &str = "load";
 const TABLE: &str = "table";
-/// The last version that names topics by name.
-const COMMIT_BY_NAME: i16 = 9;
 
 /// What the clients have seen. The history is not judged yet.
 pub struct Seen {
@@ -118,7 +115,7 @@ impl Clients {
                 it.ended < by && !records.contains(&(at, it.value))
             }
             Event::Commit(it) if let Outcome::Acked { .. } = it.outcome => {
-                it.ended < by && it.group.ends_with("-committer") && Some(it.offset) > offset
+                it.ended < by && it.group == committers_group(TOPIC) && Some(it.offset) > offset
             }
             _ => false,
         };
@@ -162,39 +159,9 @@ fn shape(plan: &Plan, topic: &str) -> LoadShape {
 
 /// Puts entries that are longer than a packet into the coordinator's log.
 async fn commit_long(client: Client, topic: &'static str, recorder: Arc<Recorder>) {
-    let partition = OffsetCommitRequestPartition {
-        committed_metadata: Some("m".repeat(4_000).into()),
-        ..Default::default()
-    };
-    let request = OffsetCommitRequest {
-        group_id: LONG_COMMITTER.into(),
-        generation_id_or_member_epoch: -1,
-        topics: vec![OffsetCommitRequestTopic {
-            name: topic.into(),
-            partitions: vec![partition],
-            ..Default::default()
-        }],
-        ..Default::default()
-    };
-    let code = |it: &OffsetCommitResponse| {
-        it.topics.iter().flat_map(|it| &it.partitions).map(|it| it.error_code).sum()
-    };
+    let metadata = "m".repeat(4_000);
     loop {
-        let began = recorder.now();
-        let answer =
-            client.send_retrying(Target::Group(LONG_COMMITTER), request.clone(), COMMIT_BY_NAME, code).await;
-        if answer.is_ok_and(|it| code(&it) == 0) {
-            recorder.record(Event::Commit(Commit {
-                began,
-                ended: recorder.now(),
-                group: LONG_COMMITTER.to_owned(),
-                partition: format!("{topic}-0"),
-                committer: 0,
-                offset: 0,
-                transaction: None,
-                outcome: Outcome::Acked { offset: None, broker: None },
-            }));
-        }
+        commit_once(&client, LONG_COMMITTER, (topic, 0), &metadata, &recorder).await;
         sleep(Duration::from_secs(1)).await;
     }
 }

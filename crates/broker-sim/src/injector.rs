@@ -20,7 +20,7 @@ const AIMS_FOR_MS: u64 = 2_000;
 /// A vote has arrived after this time, on a near link.
 const AFTER_VOTE_MS: u64 = 5;
 
-/// What the clients are told.
+/// A message to the process of the clients.
 pub enum Order {
     /// With the node that the step is about.
     Take(Step, usize),
@@ -51,7 +51,8 @@ impl Injector {
 
     /// `load_ms` is the time since the start of the load.
     pub fn act(&mut self, world: &mut World, load_ms: u64, recorder: &Recorder) -> Result<(), String> {
-        let ack = recorder.latest_ack();
+        let waits_for_ack = self.waiting.iter().any(|it| it.aim == Some(Aim::NextAck));
+        let ack = waits_for_ack.then(|| recorder.latest_ack()).flatten();
         self.aim(load_ms, ack > self.latest_ack);
         self.latest_ack = self.latest_ack.max(ack);
         for fault in self.waiting.extract_if(.., |it| it.aim.is_none() && it.at_ms <= load_ms) {
@@ -122,10 +123,7 @@ fn begin(world: &mut World, fault: &Fault) {
             }
             Kind::PowerLoss { after_changes: None } | Kind::PowerLossOfAll => node.lose_power(network),
             Kind::Wipe => node.wipe(network),
-            Kind::FailedSync { after_changes } => {
-                node.has_failed_disk = true;
-                disk.fail_at(after_changes, DiskFault::WriteBack);
-            }
+            Kind::FailedSync { after_changes } => disk.fail_at(after_changes, DiskFault::WriteBack),
             Kind::SlowDisk { sync_ms } => machine.sync_ms.update(|it| it + sync_ms),
             Kind::StalledDisk => machine.stalled_until_ms.update(|it| it.max(until_ms)),
             Kind::ClockJump { by_ms } => machine.clock_error_ms.update(|it| it + by_ms),
@@ -167,7 +165,7 @@ fn change_links(world: &World, fault: &Fault, sign: i32) {
                 Kind::Cut { further } if (node + further) % nodes == other % nodes => link.cuts += sign,
                 Kind::SlowLinks { delay_ms } => link.delay_ms += i64::from(sign) * delay_ms,
                 Kind::LongWritesLost { above_bytes, outgoing, incoming }
-                    if if way.0 == node { outgoing } else { incoming } =>
+                    if (outgoing && way.0 == node) || (incoming && way.1 == node) =>
                 {
                     link.longest_bytes = (sign > 0).then_some(above_bytes);
                 }

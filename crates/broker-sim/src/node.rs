@@ -22,6 +22,8 @@ const PEER_PORT: u16 = 9093;
 pub const DATA_DIR: &str = "/proc/milena/data";
 /// The end of the reason for which `milena serve` replaces its process by a new one.
 const ASKS_FOR_RESTART: &str = "start this node again";
+/// The error of a sync after the disk has lost writes. A node that stops for it must quote it.
+const LOST_WRITES: &str = "a write-back has failed";
 const CLUSTER_ID: &str = "MkU3OEVBNTcwNTJENDM2Qg";
 const RESTART_MS: u64 = 100;
 
@@ -32,8 +34,6 @@ pub struct Node {
     /// The supervisor starts no process before.
     pub down_until_ms: u64,
     pub paused_until_ms: u64,
-    /// Its disk has lost writes, so it may stop.
-    pub has_failed_disk: bool,
     /// The cluster is beyond repair, so it may give up.
     pub may_stop: bool,
 }
@@ -74,7 +74,6 @@ impl Node {
             running: None,
             down_until_ms: plan.starts_ms[id - 1],
             paused_until_ms: 0,
-            has_failed_disk: false,
             may_stop: false,
         }
     }
@@ -89,19 +88,20 @@ impl Node {
             return Ok(());
         };
         running.process.turn();
-        self.has_failed_disk |= self.machine.disk.borrow().has_unreported_loss();
         let end = running.end.try_recv();
         if self.machine.disk.borrow().is_dead() {
             self.lose_power(network);
         } else if let Ok(end) = end {
             self.kill(network);
             self.down_until_ms = self.down_until_ms.max(now_ms + RESTART_MS);
-            match end {
-                Err(why) if self.has_failed_disk || self.may_stop || why.ends_with(ASKS_FOR_RESTART) => {
-                    warn!(node = self.machine.number, why, "the supervisor starts the node again");
-                }
-                Err(why) => return Err(format!("node {} has stopped unasked: {why}", self.machine.number)),
-                Ok(()) => {}
+            let Err(why) = end else { return Ok(()) };
+            let (node, has_lost_writes) = (self.machine.number, why.contains(LOST_WRITES));
+            (has_lost_writes || self.may_stop || why.ends_with(ASKS_FOR_RESTART))
+                .ok_or_else(|| format!("node {node} has stopped unasked: {why}"))?;
+            warn!(node, why, "the supervisor starts the node again");
+            // Without a new mount, reads still find what a failed sync has lost.
+            if has_lost_writes && self.machine.dice.borrow_mut().random_bool(0.5) {
+                self.machine.disk.borrow().abort(|_, synced, _| synced);
             }
         }
         Ok(())
@@ -145,11 +145,6 @@ impl Node {
     }
 
     fn start(&mut self, network: &Network) -> Result<(), String> {
-        // Without a new mount, reads still find what a failed sync has lost.
-        if std::mem::take(&mut self.has_failed_disk) && self.machine.dice.borrow_mut().random_bool(0.5) {
-            self.machine.disk.borrow().abort(|_, synced, _| synced);
-        }
-        self.has_failed_disk = self.machine.disk.borrow().has_unreported_loss();
         let sources = Sources {
             set: self.settings.clone(),
             environment: vec![("CLUSTER_ID".to_owned(), CLUSTER_ID.to_owned())],

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use milena_drill::workload::Recorder;
+use milena_drill::workload::{Recorder, committers_group};
 use milena_history_check::{Event, History, Micros, Outcome, Settled};
 use tokio::time::sleep;
 
@@ -41,7 +41,7 @@ impl<'a> Progress<'a> {
     pub fn new(plan: &'a Plan, topic: &str, recorder: &'a Recorder, operator: &'a Operator) -> Self {
         let writes = (0..PARTITIONS).map(|it| format!("write to {topic}-{it}"));
         let names = writes.chain([
-            format!("commit of {topic}-committer"),
+            format!("commit of {}", committers_group(topic)),
             format!("commit of {LONG_COMMITTER}"),
             TRANSACTION.to_owned(),
         ]);

@@ -86,12 +86,10 @@ fn load(world: &mut World, plan: &Plan) -> Result<(Seen, Vec<(usize, MemoryFs)>)
 /// Returns how many records and commits were acknowledged.
 fn judge(history: &History, may_lose_records: bool) -> Result<(u64, u64), String> {
     let found = check(history);
-    match found
-        .examples
-        .iter()
-        .find(|it| !may_lose_records || matches!(it.kind, Kind::G1a | Kind::TornTransaction))
-    {
-        Some(it) => {
+    let counts = |kind: &Kind| !may_lose_records || matches!(kind, Kind::G1a | Kind::TornTransaction);
+    match found.counts.keys().find(|it| counts(it)) {
+        Some(kind) => {
+            let it = found.examples.iter().find(|it| it.kind == *kind).expect("each kind has an example");
             Err(format!("{:?}, first in {} at {} ms: {}", found.counts, it.subject, it.at / 1_000, it.what))
         }
         None if found.unread > 0 && !may_lose_records => {

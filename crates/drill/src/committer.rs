@@ -46,52 +46,63 @@ pub async fn commit(
         if !*signal.borrow() {
             return;
         }
-        let request = OffsetCommitRequest {
-            group_id: group.as_str().into(),
-            generation_id_or_member_epoch: -1,
-            topics: vec![OffsetCommitRequestTopic {
-                name: shape.topic.as_str().into(),
-                partitions: vec![OffsetCommitRequestPartition {
-                    partition_index: 0,
-                    committed_offset: offset,
-                    ..Default::default()
-                }],
-                ..Default::default()
-            }],
-            ..Default::default()
-        };
-        let code = |it: &OffsetCommitResponse| {
-            it.topics
-                .iter()
-                .flat_map(|it| &it.partitions)
-                .map(|it| it.error_code)
-                .find(|it| *it != 0)
-                .unwrap_or(0)
-        };
-        let began = recorder.now();
-        let answer = client.send_retrying(Target::Group(&group), request, COMMIT_BY_NAME, code).await;
-        let result = answer.and_then(|it| match code(&it) {
-            0 => Ok(()),
-            code => Err(Error::refused("commit", code, None)),
-        });
-        if let Err(error) = &result {
-            recorder.errors("committer", error.name(), 1);
-        }
-        recorder.record(Event::Commit(Commit {
-            began,
-            ended: recorder.now(),
-            group: group.clone(),
-            partition: name(&shape.topic, 0),
-            committer: 1,
-            offset,
-            transaction: None,
-            outcome: outcome(&result),
-        }));
+        commit_once(&client, &group, (&shape.topic, offset), "", &recorder).await;
         sleep(shape.pause).await;
     }
 }
 
-fn committers_group(topic: &str) -> String {
+/// Commits an offset of a topic's partition 0, and records the outcome.
+pub async fn commit_once(
+    client: &Client,
+    group: &str,
+    (topic, offset): (&str, i64),
+    metadata: &str,
+    recorder: &Recorder,
+) {
+    let request = OffsetCommitRequest {
+        group_id: group.into(),
+        generation_id_or_member_epoch: -1,
+        topics: vec![OffsetCommitRequestTopic {
+            name: topic.into(),
+            partitions: vec![OffsetCommitRequestPartition {
+                committed_offset: offset,
+                committed_metadata: Some(metadata.into()),
+                ..Default::default()
+            }],
+            ..Default::default()
+        }],
+        ..Default::default()
+    };
+    let code = |it: &OffsetCommitResponse| {
+        it.topics
+            .iter()
+            .flat_map(|it| &it.partitions)
+            .map(|it| it.error_code)
+            .find(|it| *it != 0)
+            .unwrap_or(0)
+    };
+    let began = recorder.now();
+    let answer = client.send_retrying(Target::Group(group), request, COMMIT_BY_NAME, code).await;
+    let result = answer.and_then(|it| match code(&it) {
+        0 => Ok(()),
+        code => Err(Error::refused("commit", code, None)),
+    });
+    if let Err(error) = &result {
+        recorder.errors("committer", error.name(), 1);
+    }
+    recorder.record(Event::Commit(Commit {
+        began,
+        ended: recorder.now(),
+        group: group.to_owned(),
+        partition: name(topic, 0),
+        committer: 1,
+        offset,
+        transaction: None,
+        outcome: outcome(&result),
+    }));
+}
+
+pub fn committers_group(topic: &str) -> String {
     format!("{topic}-committer")
 }
 

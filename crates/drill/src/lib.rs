@@ -36,7 +36,7 @@ mod writer;
 /// The clients of a round, for the simulator of whole brokers.
 pub mod workload {
     pub use crate::access::Access;
-    pub use crate::committer::fetch_committed;
+    pub use crate::committer::{commit_once, committers_group, fetch_committed};
     pub use crate::last_read::last_read;
     pub use crate::load::{Load, options};
     pub use crate::recorder::Recorder;

@@ -48,8 +48,8 @@ struct State {
     ports: BTreeMap<SocketAddr, Port>,
     /// The two ends of a connection differ in the last bit of their ids.
     ends: BTreeMap<u64, End>,
-    /// The ends with segments on their way.
-    sending: BTreeSet<u64>,
+    /// When to look at an end again, and its id.
+    due: BTreeSet<(u64, u64)>,
     connections: u64,
     trace: DefaultHasher,
 }
@@ -102,10 +102,9 @@ impl End {
 
 impl Network {
     pub fn new(seed: u64) -> Self {
-        let (without_power, links, ports, ends, sending, trace) = Default::default();
+        let (without_power, links, ports, ends, due, trace) = Default::default();
         let dice = dice(seed, Use::Network);
-        let state =
-            State { now_ms: 0, dice, without_power, links, ports, ends, sending, connections: 0, trace };
+        let state = State { now_ms: 0, dice, without_power, links, ports, ends, due, connections: 0, trace };
         Self(Arc::new(Mutex::new(state)))
     }
 
@@ -113,7 +112,10 @@ impl Network {
     pub fn advance(&self, now_ms: u64) {
         let mut state = self.lock();
         state.now_ms = now_ms;
-        for id in std::mem::take(&mut state.sending) {
+        while let Some(&(at_ms, id)) = state.due.first()
+            && at_ms <= now_ms
+        {
+            state.due.pop_first();
             state.deliver(id);
         }
         if now_ms.is_multiple_of(PROBES_MS) {
@@ -170,7 +172,7 @@ impl State {
             end.sent_bytes += bytes.len();
         }
         end.sent.push_back((self.now_ms + 1 + jitter_ms + link.delay_ms as u64, segment));
-        self.sending.insert(id);
+        self.due.insert((end.sent[0].0.max(self.now_ms + 1), id));
     }
 
     fn deliver(&mut self, id: u64) {
@@ -200,7 +202,7 @@ impl State {
             self.arrive(id, segment);
         }
         match self.ends.get(&id) {
-            Some(end) if !end.sent.is_empty() => _ = self.sending.insert(id),
+            Some(end) if let Some((at_ms, _)) = end.sent.front() => _ = self.due.insert((*at_ms, id)),
             Some(end) if end.is_closed => _ = self.ends.remove(&id),
             _ => {}
         }
@@ -296,6 +298,6 @@ impl State {
             (true, true) => self.finish(id),
             (true, false) => self.reset(id),
         }
-        self.sending.insert(id);
+        self.due.insert((self.now_ms + 1, id));
     }
 }
