@@ -14,7 +14,7 @@ use tokio::sync::mpsc::error::TryRecvError;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{sleep, timeout};
 
-use crate::fault::{HEARTBEATS_PASS, Kind, Step};
+use crate::fault::{HEARTBEATS_PASS, Kind, SHORT_PACKETS_PASS, Step};
 use crate::injector::Order;
 use crate::network::address;
 use crate::node::CLIENT_PORT;
@@ -151,7 +151,7 @@ fn shape(plan: &Plan, topic: &str) -> LoadShape {
         partitions: PARTITIONS,
         every: plan.pause * 3 / 2,
         pause: plan.pause,
-        record_size: 100,
+        record_size: if plan.has_wrong_mtu() { SHORT_PACKETS_PASS } else { 100 },
         request_timeout: Duration::from_secs(2) + 12 * plan.longest_delay(),
         transactional: true,
     }

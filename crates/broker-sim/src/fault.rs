@@ -7,6 +7,8 @@ use rand::RngExt;
 use crate::plan::{Cluster, PARTITIONS};
 use crate::randomness::{Dice, pick};
 
+/// Only shorter writes pass a link with a wrong MTU.
+pub const SHORT_PACKETS_PASS: usize = 1_400;
 /// Longer than a packet, and than a heartbeat that fills one.
 pub const HEARTBEATS_PASS: usize = 2_500;
 
@@ -49,6 +51,8 @@ pub enum Kind {
     /// After so many changes of files, the disk loses what is not synced yet.
     FailedSync {
         after_changes: u64,
+        /// As when shared storage fails.
+        everywhere: bool,
     },
     SlowDisk {
         sync_ms: u64,
@@ -121,7 +125,10 @@ impl Kind {
             }
             3 | 4 => Self::PowerLossOfAll,
             5 => Self::Wipe,
-            6 => Self::FailedSync { after_changes: dice.random_range(0..20) },
+            6 => {
+                let after_changes = dice.random_range(0..20);
+                Self::FailedSync { after_changes, everywhere: after_changes % 2 == 0 }
+            }
             7 => Self::SlowDisk { sync_ms: pick(dice, &[20, 200]) },
             8 => Self::ClockJump { by_ms: pick(dice, &[-3_600_000, -5_000, 5_000, 400 * 86_400_000]) },
             9 => {
@@ -150,7 +157,7 @@ impl Kind {
             _ => {
                 let (outgoing, incoming) = pick(dice, &[(true, false), (false, true), (true, true)]);
                 Self::LongWritesLost {
-                    above_bytes: pick(dice, &[1_400, HEARTBEATS_PASS]),
+                    above_bytes: pick(dice, &[SHORT_PACKETS_PASS, HEARTBEATS_PASS]),
                     outgoing,
                     incoming,
                 }
@@ -158,11 +165,15 @@ impl Kind {
         }
     }
 
+    pub fn hits_all(&self) -> bool {
+        matches!(self, Self::PowerLossOfAll | Self::FailedSync { everywhere: true, .. })
+    }
+
     /// How many nodes may lose what they have not synced.
     pub fn lost_caches(&self) -> usize {
         match self {
+            _ if self.hits_all() => 2,
             Self::PowerLoss { .. } | Self::Wipe | Self::FailedSync { .. } => 1,
-            Self::PowerLossOfAll => 2,
             _ => 0,
         }
     }

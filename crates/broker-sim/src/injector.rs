@@ -111,7 +111,7 @@ impl Injector {
 
 fn begin(world: &mut World, fault: &Fault) {
     let (until_ms, network) = (world.now_ms + fault.lasts_ms, &world.network);
-    let is_hit = |id| id == fault.node || fault.kind == Kind::PowerLossOfAll;
+    let is_hit = |id| id == fault.node || fault.kind.hits_all();
     for node in world.nodes.iter_mut().filter(|it| is_hit(it.machine.number)) {
         let (machine, disk) = (&node.machine, node.machine.disk.borrow().clone());
         match fault.kind {
@@ -123,7 +123,7 @@ fn begin(world: &mut World, fault: &Fault) {
             }
             Kind::PowerLoss { after_changes: None } | Kind::PowerLossOfAll => node.lose_power(network),
             Kind::Wipe => node.wipe(network),
-            Kind::FailedSync { after_changes } => disk.fail_at(after_changes, DiskFault::WriteBack),
+            Kind::FailedSync { after_changes, .. } => disk.fail_at(after_changes, DiskFault::WriteBack),
             Kind::SlowDisk { sync_ms } => machine.sync_ms.update(|it| it + sync_ms),
             Kind::StalledDisk => machine.stalled_until_ms.update(|it| it.max(until_ms)),
             Kind::ClockJump { by_ms } => machine.clock_error_ms.update(|it| it + by_ms),
@@ -147,7 +147,11 @@ fn end(world: &World, fault: &Fault) {
         Kind::ClockJump { by_ms } => machine.clock_error_ms.update(|it| it - by_ms),
         // The disk may have been idle. It must not fail after the last fault.
         Kind::PowerLoss { .. } | Kind::FailedSync { .. } => {
-            machine.disk.borrow().fail_at(u64::MAX / 2, DiskFault::Error(ErrorKind::Other))
+            let hit =
+                world.nodes.iter().filter(|it| it.machine.number == fault.node || fault.kind.hits_all());
+            for node in hit {
+                node.machine.disk.borrow().fail_at(u64::MAX / 2, DiskFault::Error(ErrorKind::Other));
+            }
         }
         _ => change_links(world, fault, -1),
     }

@@ -100,7 +100,7 @@ impl Node {
                 .ok_or_else(|| format!("node {node} has stopped unasked: {why}"))?;
             warn!(node, why, "the supervisor starts the node again");
             // Without a new mount, reads still find what a failed sync has lost.
-            if has_lost_writes && self.machine.dice.borrow_mut().random_bool(0.5) {
+            if has_lost_writes && self.machine.dice.borrow_mut().random_bool(0.3) {
                 self.machine.disk.borrow().abort(|_, synced, _| synced);
             }
         }
@@ -136,6 +136,11 @@ impl Node {
             Survivors::AnySectors => disk.lose_sectors(|| dice.random_bool(0.5)),
         }
         self.machine.booted_ms.set(self.machine.now_ms.get());
+    }
+
+    pub fn put_back(&mut self, snapshot: MemoryFs, network: &Network) {
+        self.machine.disk.replace(snapshot);
+        self.lose_power(network);
     }
 
     pub fn wipe(&mut self, network: &Network) {

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use rand::RngExt;
 
-use crate::fault::{Fault, Kind, Step};
+use crate::fault::{Fault, Kind, SHORT_PACKETS_PASS, Step};
 use crate::randomness::{Dice, Use, dice, pick};
 
 /// Partitions of the topic at its creation.
@@ -66,6 +66,8 @@ pub struct Plan {
 pub enum Sequel {
     /// All volumes are put back to snapshots, each from its own time of the load.
     Restore { snapshots_ms: Vec<u64> },
+    /// Only this node's volume is put back to a snapshot.
+    OlderCopy { node: usize, snapshot_ms: u64 },
     /// All nodes but the last voter return first, and are empty.
     LostMajority { may_found: bool },
 }
@@ -118,6 +120,13 @@ impl Plan {
                 Some(Sequel::Restore { snapshots_ms: times.collect() })
             }
             2 => Some(Sequel::LostMajority { may_found: dice.random_bool(0.6) }),
+            // The older copy of a sole voter would be all that is left.
+            3 if faults.iter().all(|it| it.kind != Kind::Operator(Step::ChangeVote)) => {
+                Some(Sequel::OlderCopy {
+                    node: dice.random_range(cluster.brokers()),
+                    snapshot_ms: dice.random_range(0..FAULTS_WITHIN_MS),
+                })
+            }
             _ => None,
         };
         let caches = sequel.is_none() && dice.random_bool(0.25);
@@ -153,6 +162,12 @@ impl Plan {
     /// Whether the topic may lose acknowledged records, apart from those of transactions.
     pub fn may_lose_records(&self) -> bool {
         self.lost_caches() >= 2
+    }
+
+    pub fn has_wrong_mtu(&self) -> bool {
+        self.faults
+            .iter()
+            .any(|it| matches!(it.kind, Kind::LongWritesLost { above_bytes: SHORT_PACKETS_PASS, .. }))
     }
 
     /// Between two nodes, in one direction.

@@ -39,7 +39,14 @@ pub fn run(plan: &Plan, keep: impl FnOnce(&History)) -> Result<String, String> {
         Some(Sequel::Restore { snapshots_ms }) => {
             // The faults begin in the millisecond after the clients have told.
             let by = seen.began + 1_000 * snapshots_ms.iter().min().expect("there are nodes");
-            restore(&mut world, plan, snapshots, seen.history, by)
+            restore(&mut world, plan, snapshots).and_then(|()| go_on(&mut world, plan, seen.history, by))
+        }
+        Some(Sequel::OlderCopy { .. }) => {
+            snapshots.into_iter().for_each(|(at, disk)| world.nodes[at].put_back(disk, &world.network));
+            for (node, start_ms) in world.nodes.iter_mut().zip(&plan.starts_ms) {
+                node.down_until_ms = world.now_ms + start_ms;
+            }
+            go_on(&mut world, plan, seen.history, Micros::MAX)
         }
         Some(Sequel::LostMajority { may_found }) => lose_majority(&mut world, plan, *may_found),
         None => Ok(()),
@@ -65,6 +72,7 @@ fn load(world: &mut World, plan: &Plan) -> Result<(Seen, Vec<(usize, MemoryFs)>)
     let (mut injector, mut began) = (Injector::new(plan.faults.clone(), orders), None);
     let mut due = match &plan.sequel {
         Some(Sequel::Restore { snapshots_ms }) => Vec::from_iter(snapshots_ms.iter().copied().zip(0..)),
+        Some(Sequel::OlderCopy { node, snapshot_ms }) => vec![(*snapshot_ms, node - 1)],
         _ => Vec::new(),
     };
     due.sort_by_key(|it| Reverse(*it));
@@ -99,24 +107,21 @@ fn judge(history: &History, may_lose_records: bool) -> Result<(u64, u64), String
     }
 }
 
-/// Follows the runbook. All that was acknowledged `by` the oldest snapshot must be there, and a new load must work.
-fn restore(
-    world: &mut World,
-    plan: &Plan,
-    snapshots: Vec<(usize, MemoryFs)>,
-    former: History,
-    by: Micros,
-) -> Result<(), String> {
+/// Follows the runbook: the voters with the newest snapshots start first.
+fn restore(world: &mut World, plan: &Plan, snapshots: Vec<(usize, MemoryFs)>) -> Result<(), String> {
     let mut first = 0;
     for (at, disk) in snapshots.into_iter().rev() {
         let node = &mut world.nodes[at];
-        node.machine.disk.replace(disk);
-        node.lose_power(&world.network);
+        node.put_back(disk, &world.network);
         let is_first = at < plan.cluster.voters && 2 * first <= plan.cluster.voters;
         first += usize::from(is_first);
         node.down_until_ms = world.now_ms + if is_first { 0 } else { START_MS };
     }
-    world.pass(START_MS)?;
+    world.pass(START_MS)
+}
+
+/// All that the `former` load had acknowledged `by` then must be there, and a new load must work.
+fn go_on(world: &mut World, plan: &Plan, former: History, by: Micros) -> Result<(), String> {
     let ((has_begun, _), (_, no_orders), plan) =
         (oneshot::channel(), mpsc::unbounded_channel(), plan.clone());
     let clients = async move {
