@@ -48,6 +48,8 @@ pub(crate) async fn create(member: &Member, users: &FirstUsers) -> Result<u64, S
         let decide =
             |image: &Image| Ok::<_, Refusal>(users::create_first(image, &credentials, name, &secret));
         (is_first, index) = member.change(decide).await?;
+        // An attempt without an answer may have created them.
+        is_first |= controller.image().secret() == Some(&secret);
         for credential in credentials.iter().filter(|_| is_first) {
             info!(user = credential.user, mechanism = credential.hash.mechanism(), "user created");
         }

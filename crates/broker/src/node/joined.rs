@@ -234,13 +234,16 @@ impl MembershipRequest {
 
     /// Waits for a quorum as long as a registration does.
     async fn ask(&self, config: &BrokerConfig) -> Result<(), MembersError> {
-        let (deadline, mut for_quorum) =
-            (Instant::now() + JOIN_TIMEOUT, Deadline::new(config, &self.members));
+        let (mut first_refusal, mut deadline) = (None, Deadline::new(config, &self.members));
         while let Err(refused) = self.members.change(&self.change).await {
-            // Members are added one at a time, and all brokers of a new cluster may arrive together.
-            if Instant::now() > deadline
-                && (matches!(refused, MembersError::Refused(_)) || for_quorum.has_passed())
-            {
+            let is_late = match refused {
+                // Members are added one at a time, and all brokers of a new cluster may arrive together.
+                MembersError::Refused(_) => {
+                    first_refusal.get_or_insert_with(Instant::now).elapsed() > JOIN_TIMEOUT
+                }
+                MembersError::TimedOut { .. } => deadline.has_passed(),
+            };
+            if is_late {
                 return Err(refused);
             }
             debug!(%refused, "not a member yet");

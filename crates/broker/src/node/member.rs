@@ -2,6 +2,7 @@
 //! and monitoring of the disks.
 
 use std::fmt::Display;
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
@@ -241,13 +242,14 @@ impl Member {
         &self,
         mut decide: impl FnMut(&Image) -> Result<Decision<T>, R>,
     ) -> Result<(T, u64), StartError> {
+        let mut failed = pin!(self.failed());
         loop {
             match self.controller.change(&mut decide).await {
                 Ok(changed) => return Ok((changed.answer, changed.index)),
                 Err(ChangeError::Refused(refusal)) => return Err(refusal.into()),
                 Err(error) => warn!(reason = %error, "the start waits for a change of the metadata"),
             }
-            if let Ok(reason) = tokio::time::timeout(RETRY_PAUSE, self.failed()).await {
+            if let Ok(reason) = tokio::time::timeout(RETRY_PAUSE, &mut failed).await {
                 return Err(StartError::Registration(reason));
             }
         }
