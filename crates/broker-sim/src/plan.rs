@@ -20,6 +20,8 @@ const LONGEST_DISTANCE_MS: i64 = 148;
 pub const LONGEST_STALL: Duration = Duration::from_secs(30);
 /// Longer than that.
 const LASTING_MS: u64 = 40_000;
+/// After a loss of power, a partition that caches waits so long for its last replica.
+const RECOVERY_WAIT: Duration = Duration::from_secs(30);
 
 #[derive(Debug, Clone, Copy)]
 pub struct Cluster {
@@ -111,9 +113,11 @@ impl Plan {
             }
             _ => passing(dice, &cluster, Vec::new()),
         };
+        let changed_votes = faults.iter().filter(|it| it.kind == Kind::Operator(Step::ChangeVote)).count();
         let sequel = match dice.random_range(0..20) {
             _ if faults.iter().any(|it| it.kind == Kind::Wipe) => None,
-            0 | 1 => {
+            // After two changes, no node may be a voter by its own snapshot and electable by the others'.
+            0 | 1 if changed_votes < 2 => {
                 let (first_ms, within_ms) =
                     (dice.random_range(0..FAULTS_WITHIN_MS), pick(dice, &[1, 100, 2_000]));
                 let times = (0..cluster.nodes).map(|_| first_ms + dice.random_range(0..within_ms));
@@ -121,15 +125,16 @@ impl Plan {
             }
             2 => Some(Sequel::LostMajority { may_found: dice.random_bool(0.6) }),
             // The older copy of a sole voter would be all that is left.
-            3 if faults.iter().all(|it| it.kind != Kind::Operator(Step::ChangeVote)) => {
-                Some(Sequel::OlderCopy {
-                    node: dice.random_range(cluster.brokers()),
-                    snapshot_ms: dice.random_range(0..FAULTS_WITHIN_MS),
-                })
-            }
+            3 if changed_votes == 0 => Some(Sequel::OlderCopy {
+                node: dice.random_range(cluster.brokers()),
+                snapshot_ms: dice.random_range(0..FAULTS_WITHIN_MS),
+            }),
             _ => None,
         };
-        let caches = sequel.is_none() && dice.random_bool(0.25);
+        // Lost writes can leave a hole in every copy of a log that caches. Only an operator may cut it there.
+        let loses_writes =
+            faults.iter().any(|it| matches!(it.kind, Kind::FailedSync { everywhere: true, .. }));
+        let caches = sequel.is_none() && dice.random_bool(0.25) && !loses_writes;
         let settings = [
             ("segment.ms", pick(dice, &["1000", "604800000"])),
             ("index.interval.bytes", pick(dice, &["64", "4096"])),
@@ -156,7 +161,12 @@ impl Plan {
     pub fn longest_stall(&self) -> Duration {
         let is_easy =
             self.faults.len() == 1 && self.longest_delay().is_zero() && self.cluster.lost_per_mille == 0;
-        if is_easy { LONGEST_STALL / 2 } else { LONGEST_STALL }
+        let awaits_lost_disk = self.may_lose_records() && self.faults.iter().any(|it| it.kind == Kind::Wipe);
+        match is_easy {
+            true => LONGEST_STALL / 2,
+            false if awaits_lost_disk => LONGEST_STALL + RECOVERY_WAIT,
+            false => LONGEST_STALL,
+        }
     }
 
     /// Whether the topic may lose acknowledged records, apart from those of transactions.

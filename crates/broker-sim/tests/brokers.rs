@@ -39,7 +39,7 @@ fn raft_log_that_is_not_synced_is_noticed() {
 
 #[test]
 #[ignore = "takes minutes unoptimised: tests/run --full simulator"]
-fn other_mistakes_of_raft_and_of_foundings_are_noticed() {
+fn other_mistakes_are_noticed() {
     for (bug, seed, how) in [
         ("AckEntryBeforeSync", 9, ""),
         ("VoteBeforeSync", 89, "vote"),
@@ -48,7 +48,19 @@ fn other_mistakes_of_raft_and_of_foundings_are_noticed() {
         ("FixedTimeLimits", 59, ""),
         ("LeadWithoutCommits", 341, "no commit"),
         ("IgnoreFounding", 26, "before-rollback"),
+        ("ElectShorterLog", 83, "lost: "),
     ] {
         assert_noticed(bug, seed, how);
     }
+}
+
+#[test]
+#[ignore = "takes a minute unoptimised: tests/run --full simulator"]
+fn start_waits_for_a_quorum_that_is_lost_after_the_registration() {
+    let (has_passed, said) = run("--seed=59001 --log=warn");
+    assert!(has_passed, "{said}");
+    assert!(
+        said.contains("the start waits for a change of the metadata"),
+        "find a seed that still gets there"
+    );
 }
