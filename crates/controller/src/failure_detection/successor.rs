@@ -90,8 +90,13 @@ async fn candidates(peers: &Liveness, group: &GroupHandle, dead: NodeId) -> Vec<
             if !state.is_evident() {
                 ends.retain(|_, reported| reported.is_some());
             }
+            let own = group.brief_status();
             let known = |(node, reported): (NodeId, Option<Option<LogEnd>>)| {
-                (node, reported.unwrap_or_else(|| end(&peers.ends(node), group)))
+                let latest = match node == me {
+                    true => own.last_log.map(|(term, index)| LogEnd { group: group.id(), term, index }),
+                    false => end(&peers.ends(node), group),
+                };
+                (node, end_that_counts(reported.flatten(), latest, own.leader.term))
             };
             return rank(ends.into_iter().map(known).collect());
         }
@@ -107,6 +112,12 @@ fn end(ends: &[LogEnd], group: &GroupHandle) -> Option<LogEnd> {
     ends.iter().copied().find(|end| end.group == group.id())
 }
 
+/// A node that is found dead may still win elections. A report from before its `term` then says nothing about the log, and
+/// a successor that cannot win would depose it again and again.
+fn end_that_counts(reported: Option<LogEnd>, latest: Option<LogEnd>, term: u64) -> Option<LogEnd> {
+    reported.filter(|it| it.term >= term).or(reported.max(latest))
+}
+
 /// The longest log first, since others cannot win; among equal logs the lowest id.
 fn rank(mut nodes: Vec<(NodeId, Option<LogEnd>)>) -> Vec<NodeId> {
     nodes.sort_by_key(|(node, end)| (std::cmp::Reverse(end.map(|end| (end.term, end.index))), *node));
@@ -117,6 +128,15 @@ fn rank(mut nodes: Vec<(NodeId, Option<LogEnd>)>) -> Vec<NodeId> {
 mod tests {
     use super::*;
     use milena_quorum::GroupId;
+
+    #[test]
+    fn report_counts_unless_it_is_older_than_the_dead_leader() {
+        let at = |term, index| Some(LogEnd { group: GroupId::CLUSTER, term, index });
+        assert_eq!(end_that_counts(at(2, 26), at(2, 28), 2), at(2, 26));
+        assert_eq!(end_that_counts(at(2, 26), at(5, 28), 7), at(5, 28));
+        assert_eq!(end_that_counts(at(2, 26), at(2, 25), 7), at(2, 26));
+        assert_eq!(end_that_counts(None, at(2, 25), 2), at(2, 25));
+    }
 
     #[test]
     fn longest_log_campaigns_first_and_the_lowest_id_among_equals() {
