@@ -26,7 +26,7 @@ use milena_levels::Level;
 use milena_log::MetaProperties;
 use milena_log::fs;
 use milena_monitoring::http::progress::Progress;
-use milena_peer::message::{HelloRequest, Peer, Stage};
+use milena_peer::message::{HelloRequest, HelloResponse, Peer, Stage};
 use milena_quorum::{Founding, StoredLog};
 use milena_replica_manager::data_dir::DataDir;
 use tokio::time::Instant;
@@ -221,9 +221,9 @@ async fn ask_until_decided(
     let mut may_found = peering.join_service.cluster_id().is_empty();
     loop {
         let asked = addresses.iter().map(|address| async {
-            let request = peering.join_service.introduction();
-            let response = peering.join_service.security.hello_after_look_up(address, request, TIMEOUT).await;
-            Answer { address: address.clone(), response }
+            let own = &peering.join_service;
+            let hello = |request, max_wait| own.security.hello_after_look_up(address, request, max_wait);
+            Answer { address: address.clone(), response: introduce(own, hello).await }
         });
         let mut answers = join_all(asked).await;
         learn_of_others(me, &answers, &mut addresses);
@@ -278,6 +278,23 @@ async fn ask_until_decided(
         progress.enter(format!("waiting for {missing}"));
         let rejoins = matches!(step, FormationStep::Rejoin { .. });
         tokio::time::sleep(if rejoins { READMISSION_PAUSE } else { ROUND_PAUSE }).await;
+    }
+}
+
+/// Introduces this node. A leader first has its lead confirmed, which takes several round trips. So a node gets more time
+/// if it answers a plain call meanwhile.
+async fn introduce<F: Future<Output = Result<HelloResponse, String>>>(
+    own: &JoinService,
+    hello: impl Fn(HelloRequest, Duration) -> F,
+) -> Result<HelloResponse, String> {
+    let plain = async {
+        tokio::time::sleep(TIMEOUT / 2).await;
+        hello(HelloRequest::default(), TIMEOUT).await
+    };
+    tokio::select! {
+        biased;
+        response = hello(own.introduction(), LEADER_TIMEOUT) => response,
+        Err(silence) = plain => Err(silence),
     }
 }
 
@@ -346,8 +363,7 @@ async fn announce_once(config: &BrokerConfig, join_service: &JoinService) {
     addresses.extend(quorum.voters.iter().map(|voter| voter.address.clone()));
     addresses.remove(&join_service.address);
     let asked = addresses.iter().map(|address| {
-        let introduction = join_service.introduction();
-        join_service.security.hello(address, introduction, TIMEOUT)
+        introduce(join_service, |request, max_wait| join_service.security.hello(address, request, max_wait))
     });
     for response in join_all(asked).await.into_iter().flatten() {
         if response.cluster_id == join_service.cluster_id() {
