@@ -20,8 +20,6 @@ const LONGEST_DISTANCE_MS: i64 = 148;
 pub const LONGEST_STALL: Duration = Duration::from_secs(30);
 /// Longer than that.
 const LASTING_MS: u64 = 40_000;
-/// After a loss of power, a partition that caches waits so long for its last replica.
-const RECOVERY_WAIT: Duration = Duration::from_secs(30);
 
 #[derive(Debug, Clone, Copy)]
 pub struct Cluster {
@@ -131,10 +129,7 @@ impl Plan {
             }),
             _ => None,
         };
-        // Lost writes can leave a hole in every copy of a log that caches. Only an operator may cut it there.
-        let loses_writes =
-            faults.iter().any(|it| matches!(it.kind, Kind::FailedSync { everywhere: true, .. }));
-        let caches = sequel.is_none() && dice.random_bool(0.25) && !loses_writes;
+        let caches = sequel.is_none() && dice.random_bool(0.25) && !cache_may_need_operator(&faults);
         let settings = [
             ("segment.ms", pick(dice, &["1000", "604800000"])),
             ("index.interval.bytes", pick(dice, &["64", "4096"])),
@@ -161,12 +156,7 @@ impl Plan {
     pub fn longest_stall(&self) -> Duration {
         let is_easy =
             self.faults.len() == 1 && self.longest_delay().is_zero() && self.cluster.lost_per_mille == 0;
-        let awaits_lost_disk = self.may_lose_records() && self.faults.iter().any(|it| it.kind == Kind::Wipe);
-        match is_easy {
-            true => LONGEST_STALL / 2,
-            false if awaits_lost_disk => LONGEST_STALL + RECOVERY_WAIT,
-            false => LONGEST_STALL,
-        }
+        if is_easy { LONGEST_STALL / 2 } else { LONGEST_STALL }
     }
 
     /// Whether the topic may lose acknowledged records, apart from those of transactions.
@@ -202,11 +192,10 @@ fn passing(dice: &mut Dice, cluster: &Cluster, mut faults: Vec<Fault>) -> Vec<Fa
         if let Some(last) = faults.last().filter(|_| dice.random_bool(0.3)) {
             at_ms = at_ms.min(last.at_ms + dice.random_range(0..300));
         }
-        // A lost disk beside another one may lose records, and beside a removed voter the majority.
         let has = |fits: fn(&Kind) -> bool| faults.iter().any(|it| fits(&it.kind));
         let kind = match Kind::draw(dice, cluster) {
-            Kind::Wipe | Kind::Operator(Step::ChangeVote) if has(|it| *it == Kind::Wipe) => Kind::Kill,
-            Kind::Wipe if has(|it| *it == Kind::Operator(Step::ChangeVote)) => Kind::Kill,
+            kind if excludes_wipe(&kind) && has(|it| *it == Kind::Wipe) => Kind::Kill,
+            Kind::Wipe if has(excludes_wipe) => Kind::Kill,
             kind => kind,
         };
         let longest_ms = pick(dice, &[300, 2_000, 2_000, 6_000]);
@@ -214,6 +203,22 @@ fn passing(dice: &mut Dice, cluster: &Cluster, mut faults: Vec<Fault>) -> Vec<Fa
         faults.push(Fault::draw(dice, cluster, faults.len(), (at_ms, lasts_ms), kind));
     }
     faults
+}
+
+/// Lost writes can leave a hole in every copy of a log that caches. And beside a lost disk, a lost cache may leave no
+/// replica that is known to have been in sync.
+fn cache_may_need_operator(faults: &[Fault]) -> bool {
+    let losses = faults.iter().filter(|it| it.kind.lost_caches() > 0).count();
+    faults.iter().any(|it| match it.kind {
+        Kind::FailedSync { everywhere, .. } => everywhere,
+        Kind::Wipe => losses > 1,
+        _ => false,
+    })
+}
+
+/// A lost disk beside a lost or failed one may leave no eligible replica, and beside a removed voter no majority.
+fn excludes_wipe(kind: &Kind) -> bool {
+    matches!(kind, Kind::Wipe | Kind::FailedSync { .. } | Kind::Operator(Step::ChangeVote))
 }
 
 fn lasting(dice: &mut Dice, cluster: &Cluster, count: usize) -> Vec<Fault> {

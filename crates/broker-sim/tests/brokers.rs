@@ -54,13 +54,17 @@ fn other_mistakes_are_noticed() {
     }
 }
 
+/// Each of these has failed before a mend. It must still get to the line of the log that shows the case.
 #[test]
-#[ignore = "takes a minute unoptimised: tests/run --full simulator"]
-fn start_waits_for_a_quorum_that_is_lost_after_the_registration() {
-    let (has_passed, said) = run("--seed=59001 --log=warn");
-    assert!(has_passed, "{said}");
-    assert!(
-        said.contains("the start waits for a change of the metadata"),
-        "find a seed that still gets there"
-    );
+#[ignore = "takes minutes unoptimised: tests/run --full simulator"]
+fn seeds_that_have_found_faults_pass() {
+    for (seed, line) in [
+        (59001, "the start waits for a change of the metadata"),
+        (100332, "naming a successor group=cluster dead=1 successor=3"),
+        (100494, "this voter has lost its metadata log, and rejoins"),
+    ] {
+        let (has_passed, said) = run(&format!("--seed={seed} --log=info"));
+        assert!(has_passed, "{said}");
+        assert!(said.contains(line), "seed {seed} no longer gets to its case: find one that does");
+    }
 }
