@@ -146,10 +146,9 @@ impl Plan {
         Self { seed, cluster, starts_ms, topic_settings, faults, sequel, pause }
     }
 
-    /// Whether the promises say that work goes on when only one fault is left. A lost disk or vote counts as a second.
+    /// Whether the promises say that work goes on when only one fault is left. A damaged disk or lost vote counts as a second.
     pub fn bears_one_fault(&self) -> bool {
-        let lasts = |kind: &Kind| matches!(kind, Kind::Wipe | Kind::Operator(Step::ChangeVote));
-        self.lost_caches() == 0 && !self.faults.iter().any(|it| lasts(&it.kind))
+        self.lost_caches() == 0 && !self.faults.iter().any(|it| costs_a_copy(&it.kind))
     }
 
     /// The longest time for which a kind of work may fail without an excuse. It includes the clients' time-outs.
@@ -194,8 +193,8 @@ fn passing(dice: &mut Dice, cluster: &Cluster, mut faults: Vec<Fault>) -> Vec<Fa
         }
         let has = |fits: fn(&Kind) -> bool| faults.iter().any(|it| fits(&it.kind));
         let kind = match Kind::draw(dice, cluster) {
-            kind if excludes_wipe(&kind) && has(|it| *it == Kind::Wipe) => Kind::Kill,
-            Kind::Wipe if has(excludes_wipe) => Kind::Kill,
+            kind if costs_a_copy(&kind) && has(|it| *it == Kind::Wipe) => Kind::Kill,
+            Kind::Wipe if has(costs_a_copy) => Kind::Kill,
             kind => kind,
         };
         let longest_ms = pick(dice, &[300, 2_000, 2_000, 6_000]);
@@ -216,8 +215,8 @@ fn cache_may_need_operator(faults: &[Fault]) -> bool {
     })
 }
 
-/// A lost disk beside a lost or failed one may leave no eligible replica, and beside a removed voter no majority.
-fn excludes_wipe(kind: &Kind) -> bool {
+/// Whether the cluster has one eligible replica or one voter less afterwards. A lost disk may then be one too many.
+fn costs_a_copy(kind: &Kind) -> bool {
     matches!(kind, Kind::Wipe | Kind::FailedSync { .. } | Kind::Operator(Step::ChangeVote))
 }
 
