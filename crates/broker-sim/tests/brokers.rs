@@ -61,6 +61,7 @@ fn seeds_that_have_found_faults_pass() {
     for (seed, line) in [
         (59001, "the start waits for a change of the metadata"),
         (100332, "naming a successor group=cluster dead=1 successor=3"),
+        (120801, "node 1   WARN milena_replica::open: cut off an unfinished write"),
         (100494, "this voter has lost its metadata log, and rejoins"),
     ] {
         let (has_passed, said) = run(&format!("--seed={seed} --log=info"));

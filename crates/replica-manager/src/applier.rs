@@ -371,7 +371,7 @@ impl Applier {
         let config = self.partitions.config_of(change.topic);
         let config = config.unwrap_or_else(|| Arc::new(self.topic_config(image, change.topic, &change.name)));
         let settings = self.settings.broker();
-        let mut owner = owner_of(settings.log_damage(), self.broker, &change.after, image);
+        let mut owner = owner_of(settings.log_damage(), self.broker, &change.after);
         if was_lost(self.broker, change) && change.after.leader == Some(self.broker) {
             // An operator elected this replica although it lacks records.
             owner.policy = Policy::Cut;

@@ -8,9 +8,8 @@ use milena_config::TopicConfig;
 use milena_log::recovery::{Flaw, Others, Owner, Policy, Refusal, Standing, Step, decide};
 use milena_log::{Error, LastRun, LastShutdown, Log, LogConfig, OpenOptions, ReplayEvent, Storage, TopicId};
 use milena_metadata::decide::brokers::Kept;
-use milena_metadata::decide::longest_log;
 use milena_metadata::tier::TierPointer;
-use milena_metadata::{BrokerEpoch, BrokerId, Image, Partition};
+use milena_metadata::{BrokerEpoch, BrokerId, Partition};
 use milena_partition::Producers;
 use milena_records::Offset;
 use tracing::warn;
@@ -106,14 +105,8 @@ impl RecoveredLog {
 }
 
 /// The replica on broker `me`, by the metadata and `milena.log.damage`.
-pub fn owner_of(setting: &str, me: BrokerId, partition: &Partition, image: &Image) -> Owner<'static> {
-    let is_compared =
-        || !partition.elr.contains(&me) && longest_log::candidates(image, partition).contains(&me);
-    let standing = match standing(me, partition) {
-        Standing::Eligible if is_compared() => Standing::Compared,
-        standing => standing,
-    };
-    Owner { is_flushed: partition.flushed, ..Owner::of(standing, policy(setting)) }
+pub fn owner_of(setting: &str, me: BrokerId, partition: &Partition) -> Owner<'static> {
+    Owner { is_flushed: partition.flushed, ..Owner::of(standing(me, partition), policy(setting)) }
 }
 
 /// Tells `owner` where `tier` ends, if it has records that retention cannot have passed. The checkpoint alone does not
@@ -139,6 +132,10 @@ pub(crate) fn standing(me: BrokerId, partition: &Partition) -> Standing {
     match partition.leader {
         Some(leader) if leader != me && !is_eligible => Standing::Spare,
         _ if partition.replicas == [me] => Standing::OnlyCopy,
+        // Also if no other candidate is left: this one was not trusted to have all records anyway.
+        _ if !is_eligible && partition.last_known_elr.contains(&me) && !partition.is_lost(me) => {
+            Standing::Compared
+        }
         _ => Standing::Eligible,
     }
 }
@@ -207,6 +204,17 @@ mod tests {
         ] {
             let mut partition = Partition::new(ids(&[1, 2, 3]), ids(isr), 2);
             (partition.elr, partition.leader) = (ids(elr), leader.map(BrokerId));
+            assert_eq!(standing(me, &partition), want, "{partition:?}");
+        }
+        for (last_known, elr, want) in [
+            (&[1, 2][..], &[][..], Standing::Compared),
+            (&[1], &[], Standing::Compared),
+            (&[1], &[1], Standing::Eligible),
+            (&[2], &[], Standing::Eligible),
+        ] {
+            let mut partition = Partition::new(ids(&[1, 2, 3]), ids(&[1]), 2);
+            (partition.leader, partition.isr) = (None, Vec::new());
+            (partition.last_known_elr, partition.elr) = (ids(last_known), ids(elr));
             assert_eq!(standing(me, &partition), want, "{partition:?}");
         }
         assert_eq!(standing(me, &Partition::new(vec![me], vec![me], 1)), Standing::OnlyCopy);

@@ -65,8 +65,7 @@ impl World {
     /// A log that cannot be opened stays offline; each tick tries again.
     fn open_replica(&mut self, node: usize, partition: usize, record: &Partition) {
         let (now, nodes) = (self.clock(node), self.nodes.len());
-        let mut owner =
-            owner_of(self.config.log_damage(), BrokerId(node as i32), record, &self.nodes[node].image);
+        let mut owner = owner_of(self.config.log_damage(), BrokerId(node as i32), record);
         let is_damaged = self.damage_closed_log(node, partition).is_some();
         let (config, others) = (&self.topic_config, |from| self.read_others(node, partition, from));
         owner.others = &others;
