@@ -41,7 +41,7 @@ fn raft_log_that_is_not_synced_is_noticed() {
 #[ignore = "takes minutes unoptimised: tests/run --full simulator"]
 fn other_mistakes_are_noticed() {
     for (bug, seed, how) in [
-        ("AckEntryBeforeSync", 9, ""),
+        ("AckEntryBeforeSync", 24, ""),
         ("VoteBeforeSync", 89, "vote"),
         ("ReadWithoutQuorum", 2, "reads at entry"),
         ("ReadByLease", 417, "reads at entry"),
@@ -61,8 +61,8 @@ fn seeds_that_have_found_faults_pass() {
     for (seed, line) in [
         (59001, "the start waits for a change of the metadata"),
         (100332, "naming a successor group=cluster dead=1 successor=3"),
-        (120801, "node 1   WARN milena_replica::open: cut off an unfinished write"),
         (100494, "this voter has lost its metadata log, and rejoins"),
+        (120801, "node 1   WARN milena_replica::open: cut off an unfinished write"),
     ] {
         let (has_passed, said) = run(&format!("--seed={seed} --log=info"));
         assert!(has_passed, "{said}");
