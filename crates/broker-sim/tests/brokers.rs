@@ -63,6 +63,7 @@ fn seeds_that_have_found_faults_pass() {
         (100332, "naming a successor group=cluster dead=1 successor=3"),
         (100494, "this voter has lost its metadata log, and rejoins"),
         (120801, "node 1   WARN milena_replica::open: cut off an unfinished write"),
+        (130663, "removing a partition whose creation was cut short"),
     ] {
         let (has_passed, said) = run(&format!("--seed={seed} --log=info"));
         assert!(has_passed, "{said}");

@@ -180,7 +180,10 @@ impl LogDir {
 /// Whether a crash interrupted the creation of the partition in `dir`: its topic id is made durable before its first
 /// record, so there is none to lose.
 pub(crate) fn is_unfinished(fs: &dyn FileSystem, dir: &Path) -> Result<bool, Error> {
-    if fs.stat(&dir.join(PARTITION_METADATA)).is_ok_and(|metadata| metadata.len > 0) {
+    let id = dir.join(PARTITION_METADATA);
+    // A loss of power can leave the length of a file without its content.
+    let is_blank = || fs.read(&id).is_ok_and(|bytes| bytes.iter().all(|it| *it == 0));
+    if fs.stat(&id).is_ok_and(|metadata| metadata.len > 0) && !is_blank() {
         return Ok(false);
     }
     // No broker has created a link. Its disk may be missing.

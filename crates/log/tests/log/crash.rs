@@ -164,6 +164,20 @@ fn a_creation_cut_short_leaves_a_partition_that_opens_or_a_free_name() {
 }
 
 #[test]
+fn topic_id_of_zeros_is_an_unfinished_creation_unless_there_are_records() {
+    for has_records in [false, true] {
+        let rig = Rig::new(small());
+        drop(rig.create().unwrap());
+        rig.fs.edit(&Path::new(DIR).join("partition.metadata"), |bytes| bytes.fill(0));
+        if has_records {
+            rig.fs.edit(&Path::new(DIR).join(format!("{:020}.log", 0)), |bytes| bytes.push(1));
+        }
+        let root = LogDir::open(Arc::new(rig.fs.clone()), Path::new("/")).unwrap();
+        assert_eq!(root.partitions().unwrap().len(), usize::from(has_records));
+    }
+}
+
+#[test]
 fn a_creation_that_fails_can_be_tried_again() {
     for nth in 0..7 {
         let rig = Rig::new(small());
